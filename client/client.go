@@ -22,7 +22,9 @@ type Options struct {
 
 	// Timeout is how long the cluster may take for one request; 0: until the context of the call
 	// ends. A scan makes a request for each page. It may take hours while the cluster answers,
-	// and the caller may pause between its rows.
+	// and the caller may pause between its rows. The time includes the wait for a request that
+	// calls share, and a call ends with its first request that times out. There is no limit on
+	// the wait for a lock's holder, or for the next event of a watch.
 	Timeout time.Duration
 
 	// CertsDir is a folder of certificates as `kiloraft cert` makes it: ca.crt and those of
@@ -99,8 +101,9 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 		return nil, err
 	}
 	environment := prod.New()
-	c := FromRouter(router.New(router.Config{Env: environment, Dialer: o.Dialer, Endpoints: o.Endpoints, Logger: o.Logger,
-		CacheShards: o.CacheShards, MaxRetries: o.MaxRetries, Timeout: o.Timeout, DeniedIsFinal: true}))
+	c := FromRouter(router.New(router.Config{Env: environment, Dialer: o.Dialer, Endpoints: o.Endpoints,
+		Logger: o.Logger, CacheShards: o.CacheShards, MaxRetries: o.MaxRetries, Timeout: o.Timeout,
+		DeniedIsFinal: true}))
 	c.owner, c.env, c.dialer, c.timeout = true, environment, o.Dialer, o.Timeout
 	if err := c.waitOpened(ctx, o.DialTimeout); err != nil {
 		_ = c.Close()

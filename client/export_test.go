@@ -1,5 +1,7 @@
 package client
 
+import "sync"
+
 // LastDetached lets a test with a real node reach what only a fault leads to.
 var LastDetached = (*Client).lastDetached
 
@@ -10,6 +12,9 @@ func OccupySearches(c *Client) (release func()) {
 	}
 	return func() { <-c.searches }
 }
+
+// ForgetCalls drops the reused calls, whose channels must not enter or leave a bubble of package synctest.
+func ForgetCalls() { calls = sync.Pool{New: calls.New} }
 
 // RoundTTL returns the class of a TTL.
 var RoundTTL = roundTTL
@@ -26,3 +31,6 @@ func Contenders(c *Client) int {
 
 // CachedBytesMax bounds what a transaction keeps of its reads.
 const CachedBytesMax = cachedBytesMax
+
+// MultiOpsMax is the size of a portion of MultiGet and MultiPut.
+const MultiOpsMax = multiOpsMax

@@ -76,28 +76,36 @@ func (s historySource) ReadAt(revision uint64) (v keyhistory.Version[KeyValue], 
 }
 
 func (s historySource) WatchDeletes(first, last uint64, found func(uint64)) (retained uint64, err error) {
-	ctx := s.ctx
-	if timeout := s.client.timeout; timeout > 0 { // a watch would wait for a majority without end
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, timeout, &GaveUpError{Cause: context.DeadlineExceeded})
-		defer cancel()
+	o := WatchOptions{Key: s.key, From: Revision(first), NoPuts: true}
+	err = s.client.replay(s.ctx, o, Revision(last), func(e *Event) { found(uint64(e.Revision)) })
+	if compacted, ok := errors.AsType[*CompactedError](err); ok {
+		return uint64(compacted.Threshold) + 1, nil
 	}
-	w, err := s.client.Watch(ctx, WatchOptions{Key: s.key, From: Revision(first), NoPuts: true})
+	return 0, err
+}
+
+// replay calls each with the events of a watch up to a revision, and perhaps with later ones. It ends within
+// Options.Timeout, whereas a watch waits for a majority without end. Its errors are without their OpError.
+func (c *Client) replay(ctx context.Context, o WatchOptions, last Revision, each func(*Event)) error {
+	ctx, cancel := c.withTimeout(ctx)
+	defer cancel()
+	w, err := c.Watch(ctx, o)
 	if err != nil {
-		return 0, errors.Unwrap(err)
+		return errors.Unwrap(err)
 	}
 	defer w.Close()
-	w.RequestProgressTo(Revision(last))
+	w.RequestProgressTo(last)
 	for {
 		res, err := w.Next()
-		if compacted, ok := errors.AsType[*CompactedError](err); ok {
-			return uint64(compacted.Threshold) + 1, nil
+		if err != nil && ctx.Err() != nil {
+			watched, _ := o.routerOptions(c.keys) // Watch has checked them
+			return c.gaveUp(watched.Span, ctx.Err())
 		}
 		for i := range res.Events {
-			found(uint64(res.Events[i].Revision))
+			each(&res.Events[i])
 		}
-		if err != nil || res.Revision >= Revision(last) {
-			return 0, errors.Unwrap(err)
+		if err != nil || res.Revision >= last {
+			return errors.Unwrap(err)
 		}
 	}
 }

@@ -121,34 +121,23 @@ const (
 
 // lastDetached returns the last revision in (after, upTo] at which a key lost a lease, or after if there is none. It
 // reads all events of that time. The lessor needs this only after a fault: the revision of deletes is in no record.
-func (c *Client) lastDetached(ctx context.Context, id LeaseID, after, upTo Revision) (Revision, error) {
+func (c *Client) lastDetached(ctx context.Context, id LeaseID, after, upTo Revision) (last Revision, err error) {
+	ctx, cancel := c.withTimeout(ctx)
+	defer cancel()
 	select {
 	case c.searches <- struct{}{}:
 		defer func() { <-c.searches }()
 	case <-ctx.Done():
-		return 0, ctx.Err()
+		return 0, c.gaveUp(shard.UserSpan(), ctx.Err())
 	}
+	last = after
 	o := WatchOptions{From: after + 1, Previous: true, BufferBytes: searchBufferBytes, Fragments: true}
-	w, err := c.withoutPrefix().Watch(ctx, o)
-	if err != nil {
-		return 0, err
-	}
-	defer w.Close()
-	w.RequestProgressTo(upTo)
-	for last := after; ; {
-		res, err := w.Next()
-		if err != nil {
-			return 0, err
+	err = c.withoutPrefix().replay(ctx, o, upTo, func(e *Event) {
+		if e.Revision <= upTo && e.Previous != nil && e.Previous.Lease == id {
+			last = e.Revision
 		}
-		for _, e := range res.Events {
-			if e.Revision <= upTo && e.Previous != nil && e.Previous.Lease == id {
-				last = e.Revision
-			}
-		}
-		if res.Revision >= upTo {
-			return last, nil
-		}
-	}
+	})
+	return last, err
 }
 
 // TimeToLive returns the state of a lease. It fails with ErrLeaseNotFound if the lease has ended. LeaseKeys returns its

@@ -15,6 +15,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 )
@@ -48,7 +49,7 @@ const (
 // name and a slash: each handover reads all keys there, and one with a lease and no further slash counts as a waiter.
 //
 // The error wraps the context's, the session's, ErrLockLost, or that of a read or write. A call that fails leaves the
-// queue. It waits up to a second for that, and then goes on in the background.
+// queue. It waits up to a second for that, unless a request has timed out, and then goes on in the background.
 func (s *Session) Lock(ctx context.Context, name string) (*Lock, error) {
 	return s.acquire(ctx, "lock", name, nil)
 }
@@ -62,18 +63,35 @@ func (s *Session) acquire(ctx context.Context, op, name string, value []byte) (*
 	l.ctx, l.end = context.WithCancelCause(s.ctx)
 	go l.run(bytes.Clone(value))
 	keep := context.AfterFunc(ctx, func() { l.end(ctx.Err()) })
-	if err = l.awaitTurn(prefix); !keep() {
+	behind, err := l.awaitTurn(prefix)
+	if !keep() {
 		err = ctx.Err()
 	}
 	if err = cmp.Or(l.Err(), err); err == nil {
 		return l, nil
 	}
 	l.end(err)
+	switch {
+	case err == ctx.Err() && !behind: // the call has waited for the cluster, and not for a holder
+		err = l.gaveUp(err)
+	case errors.As(err, new(*GaveUpError)): // a request has taken the whole timeout
+		return nil, queueError(op, name, err)
+	}
 	select {
 	case <-l.left:
 	case <-time.After(leaveTimeout):
+	case <-s.c.expired():
 	}
 	return nil, queueError(op, name, err)
+}
+
+// gaveUp returns the error of a call that has stopped waiting for a write of the lock's key.
+func (l *Lock) gaveUp(cause error) error {
+	span, err := l.session.c.keys.keySpan(l.key)
+	if err != nil {
+		return err
+	}
+	return l.session.c.gaveUp(span, cause)
 }
 
 // run puts the key, watches it until the lock ends, and deletes it. An undetermined put is repeated until its outcome is
@@ -84,8 +102,12 @@ func (l *Lock) run(value []byte) {
 	s := l.session
 	op, err := s.c.NewOperation(l.ctx)
 	put := func(ctx context.Context) (err error) {
-		if l.revision, err = s.c.Put(ctx, l.key, value, WithLease(s.id), WithOperation(op)); errors.Is(err, ErrLeaseNotFound) {
+		l.revision, err = s.c.Put(ctx, l.key, value, WithLease(s.id), WithOperation(op))
+		if errors.Is(err, ErrLeaseNotFound) {
 			return errSessionRevoked
+		}
+		if gaveUp := withoutEffect(err); gaveUp != nil { // the caller does not wait for the repetitions
+			l.end(gaveUp)
 		}
 		return err
 	}
@@ -124,24 +146,24 @@ func (s *Session) retry(write func(context.Context) error) error {
 	}
 }
 
-// awaitTurn returns nil when the key is the first of its queue.
-func (l *Lock) awaitTurn(prefix []byte) error {
+// awaitTurn returns nil when the key is the first of its queue. behind says that it has seen another key before it.
+func (l *Lock) awaitTurn(prefix []byte) (behind bool, err error) {
 	select {
 	case <-l.queued:
 	case <-l.Done():
-		return l.Err()
+		return false, l.Err()
 	}
-	for {
+	for ; ; behind = true {
 		queue, at, err := l.session.c.readQueue(l.ctx, prefix)
 		place := slices.IndexFunc(queue, func(kv KeyValue) bool { return kv.Revision == l.revision })
 		switch {
 		case err != nil || place == 0:
-			return err
+			return behind, err
 		case place < 0:
-			return ErrLockLost
+			return behind, ErrLockLost
 		}
 		if err := l.session.c.awaitChange(l.ctx, queue[place-1], at); err != nil {
-			return err
+			return true, err
 		}
 	}
 }
@@ -226,19 +248,25 @@ func (l *Lock) Err() error {
 	return context.Cause(l.ctx)
 }
 
-// Unlock releases the lock, and returns when the next waiter can acquire it. If ctx ends first, the release goes on in
-// the background. If the session has ended, the error is the session's, and the lock goes with the lease. Unlock never
-// affects another holder, and may be called again.
+// Unlock releases the lock, and returns when the next waiter can acquire it. If ctx ends or Options.Timeout passes
+// first, the release goes on in the background. If the session has ended, the error is the session's, and the lock goes
+// with the lease. Unlock never affects another holder, and may be called again.
 func (l *Lock) Unlock(ctx context.Context) (err error) {
 	l.end(ErrUnlocked)
 	select {
 	case <-l.left:
 		err = l.leftErr
 	case <-ctx.Done():
-		err = ctx.Err()
+		err = l.stillLeaving(ctx.Err())
+	case <-l.session.c.expired():
+		err = l.stillLeaving(context.DeadlineExceeded)
 	}
 	if err == nil {
 		return nil
 	}
 	return queueError("unlock", string(l.key[:bytes.LastIndexByte(l.key, '/')]), err)
+}
+
+func (l *Lock) stillLeaving(cause error) error {
+	return fmt.Errorf("%w; the release goes on in the background", l.gaveUp(cause))
 }

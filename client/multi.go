@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/kiloraft/kiloraft/router"
@@ -47,7 +48,7 @@ func (c *Client) MultiGet(ctx context.Context, keys [][]byte, opts ...CallOption
 
 // MultiPut writes many pairs at the same time. It is not atomic: revisions[i] and errs[i] belong
 // to pairs[i], and errs is nil if every pair was written. WithRetries, WithLease and WithTTL apply to each pair.
-// If an option is refused, no pair is written.
+// If an option is refused, no pair is written. Once a pair has timed out, those that were not sent yet fail too.
 //
 // If several pairs have one key, each is written, and the value of the last one stays: it is sent when the others
 // have ended. Those others may be written in any order.
@@ -100,6 +101,8 @@ type multi struct {
 	size    func(i int) int                         // bytes of the i-th command
 	command func(i int, x *call) shard.Command      // the i-th command, whose key x holds
 	report  func(i int, res *shard.Result, e error) // called for each command, in order
+
+	unsent error // of all later portions, once a command has given up
 }
 
 // run carries out count commands, in portions that keep the bounds.
@@ -123,7 +126,7 @@ func (m *multi) runPortion(ctx context.Context, start, end int) {
 	for i := range portion {
 		x := newCall()
 		portion[i] = x
-		if errs[i] = ctx.Err(); errs[i] == nil {
+		if errs[i] = cmp.Or(m.unsent, ctx.Err()); errs[i] == nil {
 			x.key, errs[i] = m.client.keys.appendKey(x.key[:0], m.key(start+i))
 		}
 		if errs[i] == nil {
@@ -152,6 +155,9 @@ func (m *multi) runPortion(ctx context.Context, start, end int) {
 		var res shard.Result
 		if errs[i] == nil {
 			res, errs[i] = m.client.result(&x.request)
+		}
+		if errs[i] != nil && m.unsent == nil {
+			m.unsent = unsentAfter(errs[i])
 		}
 		m.report(start+i, &res, errs[i])
 		if !cancelled {

@@ -1,7 +1,7 @@
 package client
 
-// Every key and range that a Client sends gets its prefix in this file, and every key that it receives loses it here. No
-// call has prefix logic of its own.
+// Every key and range that a Client sends gets its prefix in this file, and every key that it receives loses it here.
+// No call has prefix logic of its own.
 
 import (
 	"bytes"
@@ -70,6 +70,12 @@ func (n *namespace) fullKey(key []byte) ([]byte, error) {
 	return n.appendKey(make([]byte, 0, len(n.prefix)+len(key)), key)
 }
 
+// keySpan returns the span of one key.
+func (n *namespace) keySpan(key []byte) (shard.Span, error) {
+	full, err := n.fullKey(key)
+	return shard.Span{Start: full, End: append(slices.Clip(full), 0)}, err
+}
+
 // userKey returns the part of a full key of the namespace that callers see.
 func (n *namespace) userKey(full []byte) []byte { return full[len(n.prefix):] }
 
@@ -85,7 +91,8 @@ func (n *namespace) keyRefusal(key []byte) error {
 	if n == allKeys || len(key) == 0 {
 		return shard.CheckKey(shard.UserKey(key))
 	}
-	return &InvalidError{Field: "key", Reason: fmt.Sprintf("has %s bytes with the client's prefix of %s, the limit is %s",
+	return &InvalidError{Field: "key", Reason: fmt.Sprintf(
+		"has %s bytes with the client's prefix of %s, the limit is %s",
 		words.Count(n.prefixBytes()+len(key)), words.Count(n.prefixBytes()), words.Count(KeyBytesMax))}
 }
 
@@ -101,7 +108,8 @@ func (n *namespace) span(start, end []byte) (shard.Span, error) {
 			"has %s bytes, which leaves no room for a key; the limit for both is %s",
 			words.Count(n.prefixBytes()), words.Count(KeyBytesMax))}
 	case max(len(start), len(end)) > n.keyBytesMax()+1:
-		return span, &InvalidError{Field: "range", Reason: "has a bound that, with the client's prefix, is longer than any key"}
+		return span, &InvalidError{Field: "range",
+			Reason: "has a bound that, with the client's prefix, is longer than any key"}
 	case len(start) == 0 && string(end) == "\x00":
 		return n.spanBeforeKeys(), nil
 	}
@@ -133,7 +141,8 @@ func userSpan(start, end []byte) (shard.Span, error) {
 	}
 	switch {
 	case bytes.Compare(span.Start, span.End) > 0:
-		return span, &InvalidError{Field: "range", Reason: `is inverted: it ends at "` + FormatKey(end) + `", before it starts`}
+		return span, &InvalidError{Field: "range",
+			Reason: `is inverted: it ends at "` + FormatKey(end) + `", before it starts`}
 	case len(start) > KeyBytesMax+1 || len(end) > KeyBytesMax+1:
 		return span, &InvalidError{Field: "range", Reason: "has a bound that is longer than any key"}
 	}

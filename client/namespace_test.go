@@ -121,10 +121,10 @@ var namespaceCalls = []struct {
 	methods, want string
 	call          func(n *inNamespace) results
 }{
-	{"Get GetAt MultiGet", "[a v] [c] [a c] v", func(n *inNamespace) results {
+	{"Get GetAt MultiGet", "[a] v [c] [a c] v", func(n *inNamespace) results {
 		kv, found := must(n.Get(n.ctx, []byte("a"))), must(n.MultiGet(n.ctx, [][]byte{{'a'}, {'c'}}))
 		old := must(n.GetAt(n.ctx, []byte("c"), must(n.Revision(n.ctx))))
-		return results{[]string{string(kv.Key), string(kv.Value)}, namesOf(old), namesOf(found...), string(found[1].Value)}
+		return results{namesOf(kv), string(kv.Value), namesOf(old), namesOf(found...), string(found[1].Value)}
 	}},
 	{"Put MultiPut Delete CompareAndSwap", "[] true [b/1 c d e f g]", func(n *inNamespace) results {
 		must(n.Put(n.ctx, []byte("d"), nil))
@@ -134,7 +134,8 @@ var namespaceCalls = []struct {
 		return results{errs, must(n.CompareAndSwap(n.ctx, []byte("g"), client.IfAbsent(), nil)).Swapped, n.stored()}
 	}},
 	{"Scan Count", "[a b/1 c] [c b/1 a] [b/1 c] [b/1 a] 3", func(n *inNamespace) (r results) {
-		for _, o := range []client.ScanOptions{{}, {Reverse: true}, {Start: []byte("b")}, {End: []byte("c"), Reverse: true}} {
+		for _, o := range []client.ScanOptions{{}, {Reverse: true}, {Start: []byte("b")},
+			{End: []byte("c"), Reverse: true}} {
 			r = append(r, namesOf(all(n.Scan(n.ctx, o))...))
 		}
 		return append(r, must(n.Count(n.ctx, nil, nil, 0)))
@@ -197,7 +198,8 @@ var namespaceCalls = []struct {
 	}},
 	{"Watch", "[a b/1 c c was c] [a] [b/1 c c was c] [a] []", func(n *inNamespace) (r results) {
 		must(n.Delete(n.ctx, []byte("c")))
-		for _, o := range []client.WatchOptions{{}, {Key: []byte("a")}, {Start: []byte("b")}, {End: []byte("b")}, {End: []byte{0}}} {
+		for _, o := range []client.WatchOptions{{}, {Key: []byte("a")}, {Start: []byte("b")},
+			{End: []byte("b")}, {End: []byte{0}}} {
 			r = append(r, n.events(o))
 		}
 		return r
@@ -208,7 +210,8 @@ var namespaceCalls = []struct {
 	{"NewSession Leader ObserveLeader", "true vote/ me me true", func(n *inNamespace) (r results) {
 		lock, stop := n.campaign()
 		defer stop()
-		guarded := client.BatchRequest{Compares: []client.Compare{lock.Guard()}, Then: []client.BatchOp{client.GetOp([]byte("a"))}}
+		guarded := client.BatchRequest{Compares: []client.Compare{lock.Guard()},
+			Then: []client.BatchOp{client.GetOp([]byte("a"))}}
 		r = results{must(n.Batch(n.ctx, guarded)).Held, n.stored()[3][:5], string(must(n.Leader(n.ctx, "vote")).Value)}
 		for leader, err := range n.ObserveLeader(n.ctx, "vote") {
 			r = append(r, string(must(leader, err).Value))
@@ -245,8 +248,8 @@ var namespaceCalls = []struct {
 }
 
 // keylessMethods neither take nor return keys.
-const keylessMethods = "AskLessor Cluster Compact Grant KeepAlive KeepAliveAll Leases NewOperation Revision Revisions " +
-	"Revoke RevokeWithRevision Router TimeToLive"
+const keylessMethods = "AskLessor Cluster Compact Grant KeepAlive KeepAliveAll Leases NewOperation Revision " +
+	"Revisions Revoke RevokeWithRevision Router TimeToLive"
 
 // expectAllMethods fails unless each method of a value is among the names.
 func expectAllMethods(t *testing.T, value any, names, table string) {
@@ -328,7 +331,8 @@ func TestRefusalsInANamespace(t *testing.T) {
 func TestLimitsAreNamedWithinTheNamespace(t *testing.T) {
 	cluster, root := openCluster(t, 1)
 	c := root.WithPrefix([]byte("tenant/"))
-	for prefix, want := range map[string]string{"ten": "", "tenant/": "", "tenant/logs/": "logs/"} { //order-free: independent
+	//order-free: independent cases
+	for prefix, want := range map[string]string{"ten": "", "tenant/": "", "tenant/logs/": "logs/"} {
 		cluster.Change(func() {
 			cluster.Answer = func(_ shard.NodeID, q *shard.Request, cmd *shard.Command) (shard.Response, bool) {
 				if cmd.Kind == shard.KindPut {

@@ -85,7 +85,9 @@ func (c *Client) askRevisions(ctx context.Context) (Revisions, error) {
 	case <-q.answered:
 		return q.revisions, q.err
 	case <-ctx.Done():
-		return Revisions{}, &GaveUpError{Cause: ctx.Err()}
+		return Revisions{}, c.gaveUp(shard.SystemSpan(), ctx.Err())
+	case <-c.expired(): // the question's own timeout began only when the one before it had ended
+		return Revisions{}, c.gaveUp(shard.SystemSpan(), context.DeadlineExceeded)
 	}
 }
 

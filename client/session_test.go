@@ -2,7 +2,6 @@ package client
 
 import (
 	"errors"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -24,10 +23,8 @@ type sessionTest struct {
 }
 
 func testSessions(t *testing.T, test func(*testing.T, *sessionTest)) {
-	// The channel of a reused call must not enter or leave the bubble.
-	forgetCalls := func() { calls = sync.Pool{New: calls.New} }
-	forgetCalls()
-	defer forgetCalls()
+	ForgetCalls()
+	defer ForgetCalls()
 	synctest.Test(t, func(t *testing.T) {
 		c, cluster, began := &sessionTest{t: t}, routertest.NewCluster(1, 3, 1), time.Now()
 		cluster.Answer = func(_ shard.NodeID, q *shard.Request, cmd *shard.Command) (shard.Response, bool) {

@@ -95,6 +95,17 @@ func (c *Client) leaseFor(ctx context.Context, ttl time.Duration) (*sharedLease,
 	if l := class.leaseAt(began); l != nil {
 		return l, nil
 	}
+	ctx, cancel := c.withTimeout(ctx)
+	defer cancel()
+	l, err := c.renewClass(ctx, class, began)
+	if err != nil && ctx.Err() != nil { // the call's own grant may have just begun, or not at all
+		err = c.gaveUp(shard.SystemSpan(), ctx.Err())
+	}
+	return l, leaseError("grant", 0, asNotWritten(err))
+}
+
+// renewClass grants a lease for a call that began at a time, unless the call before it has.
+func (c *Client) renewClass(ctx context.Context, class *ttlClass, began time.Duration) (*sharedLease, error) {
 	select {
 	case class.granting <- struct{}{}:
 		defer func() { <-class.granting }()
@@ -106,7 +117,7 @@ func (c *Client) leaseFor(ctx context.Context, ttl time.Duration) (*sharedLease,
 	}
 	l, err := c.grantShared(ctx, class)
 	class.current.Store(l)
-	return l, leaseError("grant", 0, asNotWritten(err))
+	return l, err
 }
 
 // asNotWritten takes ErrUndetermined out of the error of a grant, because the caller's write was not sent.
@@ -114,10 +125,7 @@ func asNotWritten(err error) error {
 	if !errors.Is(err, ErrUndetermined) {
 		return err
 	}
-	if gaveUp, ok := errors.AsType[*GaveUpError](err); ok {
-		return &GaveUpError{Cause: gaveUp.Cause, Attempts: gaveUp.Attempts, Obstacle: gaveUp.Obstacle}
-	}
-	return errors.New("its answer was lost; nothing was written, so call again")
+	return cmp.Or(withoutEffect(err), errors.New("its answer was lost; nothing was written, so call again"))
 }
 
 func (c *Client) classOf(ttl time.Duration) *ttlClass {
@@ -216,12 +224,14 @@ func (c *Client) writeWithTTL(ctx context.Context, o callOptions, write func(cal
 // multiPutWithTTL asks for a lease for each portion, because all pairs together may take longer than the TTL.
 func (c *Client) multiPutWithTTL(ctx context.Context, pairs []KeyValue, o callOptions) ([]Revision, []error) {
 	revisions, errs := make([]Revision, len(pairs)), make([]error, len(pairs))
+	var unsent error
 	for start := 0; start < len(pairs); start += multiOpsMax {
+		end := min(start+multiOpsMax, len(pairs))
 		var pending []int
-		for i := start; i < min(start+multiOpsMax, len(pairs)); i++ {
+		for i := start; i < end; i++ {
 			pending = append(pending, i)
 		}
-		err := c.writeWithTTL(ctx, o, func(o callOptions) error {
+		write := func(o callOptions) error {
 			portion := make([]KeyValue, len(pending))
 			for j, i := range pending {
 				portion[j] = pairs[i]
@@ -238,9 +248,16 @@ func (c *Client) multiPutWithTTL(ctx context.Context, pairs []KeyValue, o callOp
 				return ErrLeaseNotFound
 			}
 			return nil
-		})
+		}
+		err := unsent
+		if err == nil {
+			err = c.writeWithTTL(ctx, o, write)
+		}
 		for _, i := range pending {
 			errs[i] = &OpError{Op: "put", Key: pairs[i].Key, Err: err}
+		}
+		for i := start; i < end && unsent == nil; i++ {
+			unsent = unsentAfter(errs[i])
 		}
 	}
 	if cmp.Or(errs...) == nil {

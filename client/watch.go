@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/kiloraft/kiloraft/router"
@@ -109,7 +108,7 @@ type watchAnswer struct {
 // itself after splits, merges, moves, elections and lost connections. While a shard of the range has no majority, it waits.
 //
 // With a From of 0, Watch returns when the writes that precede the watch are visible to reads. It waits at most three
-// seconds for a shard that is unavailable, and does not fail because of one.
+// seconds for a shard that is unavailable, and does not fail because of one unless Options.Timeout is shorter.
 func (c *Client) Watch(ctx context.Context, o WatchOptions) (*Watcher, error) {
 	options, err := o.routerOptions(c.keys)
 	if err == nil && o.From == 0 {
@@ -133,7 +132,11 @@ func (c *Client) Watch(ctx context.Context, o WatchOptions) (*Watcher, error) {
 
 // awaitStart waits until no read can lack a write that precedes a new watch. After an error the watch has ended.
 func (c *Client) awaitStart(ctx context.Context, watch *router.Watch, o *router.WatchOptions) error {
-	closed := make(chan error, 1)
+	var expired <-chan time.Time
+	if c.timeout < router.WatchStartWaitMax {
+		expired = c.expired()
+	}
+	closed, cause := make(chan error, 1), context.DeadlineExceeded
 	cancel := c.router.AwaitClosed(o.Span, o.After, func(err error) { closed <- err })
 	select {
 	case err := <-closed:
@@ -141,14 +144,17 @@ func (c *Client) awaitStart(ctx context.Context, watch *router.Watch, o *router.
 		if err != nil && !errors.Is(err, ErrCompacted) {
 			watch.Cancel(err) // Next reports it, as for any other From
 		}
+		return nil
 	case <-time.After(router.WatchStartWaitMax):
-		cancel(context.DeadlineExceeded)
+		cancel(cause)
+		return nil
+	case <-expired: // to begin this early could lose a write
 	case <-ctx.Done():
-		cancel(ctx.Err())
-		watch.Cancel(ctx.Err())
-		return &GaveUpError{Cause: ctx.Err()}
+		cause = ctx.Err()
 	}
-	return nil
+	cancel(cause)
+	watch.Cancel(cause)
+	return c.gaveUp(o.Span, cause)
 }
 
 func (w *Watcher) end(cause error) {
@@ -174,8 +180,7 @@ func (o *WatchOptions) routerOptions(keys *namespace) (r router.WatchOptions, er
 	case o.Key != nil && len(o.Start)+len(o.End) > 0:
 		return r, &InvalidError{Field: "watch", Reason: "has both a key and a range"}
 	case o.Key != nil:
-		r.Span.Start, err = keys.fullKey(o.Key)
-		r.Span.End = append(slices.Clip(r.Span.Start), 0)
+		r.Span, err = keys.keySpan(o.Key)
 	default:
 		r.Span, err = keys.span(o.Start, o.End)
 	}
@@ -259,7 +264,8 @@ func (w *Watcher) await() watchAnswer {
 
 func (w *Watcher) eventOf(e *shard.Event) Event {
 	key := w.client.keys.userKey(e.Key)
-	out := Event{KeyValue: KeyValue{Key: key, Value: e.Value, Revision: e.Revision, KeyMeta: e.KeyMeta}, Deleted: e.Deleted()}
+	out := Event{KeyValue: KeyValue{Key: key, Value: e.Value, Revision: e.Revision, KeyMeta: e.KeyMeta}}
+	out.Deleted = e.Deleted()
 	if e.Previous != nil {
 		out.Previous = new(w.eventOf(e.Previous))
 	}

@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"errors"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -15,9 +14,8 @@ import (
 )
 
 func TestWatchFromNowBeginsWithoutAnUnavailableShard(t *testing.T) {
-	forgetCalls := func() { calls = sync.Pool{New: calls.New} } // see testSessions
-	forgetCalls()
-	defer forgetCalls()
+	ForgetCalls()
+	defer ForgetCalls()
 	synctest.Test(t, func(t *testing.T) {
 		cluster, denied := routertest.NewCluster(1, 3, 1), shard.UserKey([]byte("denied"))
 		cluster.Answer = func(_ shard.NodeID, q *shard.Request, cmd *shard.Command) (shard.Response, bool) {

@@ -56,6 +56,7 @@ func (r *Router) backOffFor(q *Request, wait time.Duration, state attemptState) 
 		r.dispatch(q)
 		return
 	}
+	r.noteSetback(q)
 	r.timers.set(&q.backoff, r.now+wait)
 	q.backoffs++
 	q.immediateRetries, q.askedDirectory = 0, false

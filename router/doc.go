@@ -118,7 +118,8 @@
 //
 // Behind a load balancer or a forwarded port the nodes' own addresses lead nowhere. The router then
 // has the node behind an endpoint relay its connections, and returns to direct ones when they work
-// (relay.go). An operation that gives up says which nodes its shard lacks (obstacle.go).
+// (relay.go). An operation that gives up says which nodes its shard lacks (obstacle.go). A caller that has waited
+// for a shared request or a watch gets the same explanation from Explain.
 //
 // # Users
 //

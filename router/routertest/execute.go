@@ -396,7 +396,7 @@ func (c *Cluster) scan(cmd *shard.Command, revision shard.Revision) (res shard.R
 			}
 			break
 		}
-		row := shard.Row{Key: []byte(k), Revision: v.revision}
+		row := shard.Row{Key: []byte(k), Revision: v.revision, KeyMeta: shard.KeyMeta{Lease: v.lease}}
 		if !cmd.KeysOnly {
 			row.Value = v.bytes
 		}
