@@ -178,7 +178,9 @@ type OpResult struct {
 // Batch carries out an atomic batch. It takes longer if the keys lie in several shards, and then holds them for
 // that time: other writes and reads of these keys wait. It keeps no slices of the request; those of
 // the result belong to the caller.
-func (c *Client) Batch(ctx context.Context, b BatchRequest, opts ...CallOption) (BatchResult, error) {
+func (c *Client) Batch(ctx context.Context, b BatchRequest, opts ...CallOption) (_ BatchResult, err error) {
+	c, report := c.observe(ctx, "Batch")
+	defer report.end(&err)
 	var key []byte
 	switch {
 	case len(b.Compares) > 0:
@@ -206,7 +208,10 @@ type SwapResult struct {
 
 // CompareAndSwap writes value if the condition on the key's current value holds, atomically. A
 // condition that does not hold is not an error. It keeps no slices.
-func (c *Client) CompareAndSwap(ctx context.Context, key []byte, condition Condition, value []byte, opts ...CallOption) (SwapResult, error) {
+func (c *Client) CompareAndSwap(ctx context.Context, key []byte, condition Condition, value []byte,
+	opts ...CallOption) (_ SwapResult, err error) {
+	c, report := c.observe(ctx, "CompareAndSwap")
+	defer report.end(&err)
 	res, err := c.batchWithTTL(ctx, &BatchRequest{Compares: []Compare{{Key: key, If: condition}}, Then: []BatchOp{PutOp(key, value)}, Else: []BatchOp{GetOp(key)}}, opts)
 	if err != nil {
 		return SwapResult{}, &OpError{Op: "compare-and-swap", Key: key, Err: err}

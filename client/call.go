@@ -110,6 +110,7 @@ func (c *Client) do(ctx context.Context, x *call, cmd *shard.Command, o *router.
 
 // result returns the outcome of a request that is done. It is called once for each.
 func (c *Client) result(q *router.Request) (shard.Result, error) {
+	c.report.noteAttempts(q.Attempts())
 	res, err := q.Result()
 	if err != nil {
 		c.keys.trimError(err)

@@ -51,6 +51,16 @@ type Options struct {
 	// and Certificates or GetClientCertificate. The latter is called for each connection, so it may return a renewed
 	// one. Without ServerName each node's certificate must name the host that was dialled. Open keeps a copy.
 	TLS *tls.Config
+
+	// OnCall, if not nil, is a hook for metrics and traces. It is called once for each call of the program that can make
+	// requests, with that call's context, just before the call returns. What the client does within a call, or in the
+	// background, is not reported on its own. It runs on the caller's goroutine, so it must be quick and safe for
+	// concurrent use. Calls that it makes itself are reported too.
+	//
+	// A sequence, such as that of Scan, is reported when its loop ends, and the duration includes the loop's body. Watch is
+	// reported when the watch has begun, and Watcher.Next is not reported. The duration of Session.Lock includes the wait
+	// for earlier holders.
+	OnCall func(ctx context.Context, call CallInfo)
 }
 
 const defaultDialTimeout = 5 * time.Second
@@ -62,6 +72,9 @@ type Client struct {
 	*shared
 	keys  *namespace
 	owner bool // Open has returned this client, so Close ends the shared state
+
+	onCall func(context.Context, CallInfo) // of Options; nil within a call
+	report *callReport                     // of the call for which this client works; nil: none is reported
 }
 
 // shared is what a client has in common with those that are derived from it.
@@ -104,7 +117,8 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 	c := FromRouter(router.New(router.Config{Env: environment, Dialer: o.Dialer, Endpoints: o.Endpoints,
 		Logger: o.Logger, CacheShards: o.CacheShards, MaxRetries: o.MaxRetries, Timeout: o.Timeout,
 		DeniedIsFinal: true}))
-	c.owner, c.env, c.dialer, c.timeout = true, environment, o.Dialer, o.Timeout
+	c.env, c.dialer, c.timeout = environment, o.Dialer, o.Timeout
+	c.owner, c.onCall = true, o.OnCall
 	if err := c.waitOpened(ctx, o.DialTimeout); err != nil {
 		_ = c.Close()
 		return nil, err
@@ -164,7 +178,9 @@ type KeyValue struct {
 // Get reads the latest value of a key, or an older one with AtRevision. It fails with ErrNotFound
 // if the key has no value. The result's key is the caller's slice; its value belongs to the
 // caller.
-func (c *Client) Get(ctx context.Context, key []byte, opts ...CallOption) (KeyValue, error) {
+func (c *Client) Get(ctx context.Context, key []byte, opts ...CallOption) (_ KeyValue, err error) {
+	c, report := c.observe(ctx, "Get")
+	defer report.end(&err)
 	o, err := collectOptions(takesRevision|takesAnyReplica|takesStale|takesReport|takesKeysOnly|takesTentative, opts)
 	var res shard.Result
 	if err == nil {
@@ -181,12 +197,16 @@ func (c *Client) Get(ctx context.Context, key []byte, opts ...CallOption) (KeyVa
 }
 
 // GetAt is Get with AtRevision.
-func (c *Client) GetAt(ctx context.Context, key []byte, r Revision, opts ...CallOption) (KeyValue, error) {
+func (c *Client) GetAt(ctx context.Context, key []byte, r Revision, opts ...CallOption) (_ KeyValue, err error) {
+	c, report := c.observe(ctx, "GetAt")
+	defer report.end(&err)
 	return c.Get(ctx, key, append([]CallOption{AtRevision(r)}, opts...)...)
 }
 
 // Put writes a value and returns the revision of the write. It keeps neither slice.
-func (c *Client) Put(ctx context.Context, key, value []byte, opts ...CallOption) (Revision, error) {
+func (c *Client) Put(ctx context.Context, key, value []byte, opts ...CallOption) (_ Revision, err error) {
+	c, report := c.observe(ctx, "Put")
+	defer report.end(&err)
 	o, err := collectOptions(takesWrite|takesTTL, opts)
 	if err == nil {
 		err = c.checkKeepsLease(ctx, key, o.lease)
@@ -211,7 +231,9 @@ func (c *Client) Put(ctx context.Context, key, value []byte, opts ...CallOption)
 }
 
 // Delete removes a key, whether it has a value or not, and returns the revision of the write.
-func (c *Client) Delete(ctx context.Context, key []byte, opts ...CallOption) (Revision, error) {
+func (c *Client) Delete(ctx context.Context, key []byte, opts ...CallOption) (_ Revision, err error) {
+	c, report := c.observe(ctx, "Delete")
+	defer report.end(&err)
 	o, err := collectOptions(takesWrite, opts)
 	var x *call
 	if err == nil {

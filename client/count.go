@@ -9,7 +9,9 @@ import (
 // Count returns how many keys of [start, end) have a value at a revision; 0: the latest. Empty bounds are unbounded.
 // Up to 64 shards count at the same time, each from an index, so the cost grows with the shards of the range and not with its
 // keys. Right after a split or a merge the count waits until that shard is indexed. Errors are those of Scan.
-func (c *Client) Count(ctx context.Context, start, end []byte, at Revision) (int64, error) {
+func (c *Client) Count(ctx context.Context, start, end []byte, at Revision) (_ int64, err error) {
+	c, report := c.observe(ctx, "Count")
+	defer report.end(&err)
 	s, err := c.newScan(&ScanOptions{Start: start, End: end, Revision: at, PageRows: shard.PageRowsMax})
 	if err == nil {
 		s.countOnly = true

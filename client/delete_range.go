@@ -19,7 +19,10 @@ type DeleteRangeResult struct {
 // 1,000 keys other reads and writes of the range wait for a while: see DeleteAllOp.
 //
 // If the keys are removed but could not be counted, the error is ErrUndetermined and the result has the revision.
-func (c *Client) DeleteRange(ctx context.Context, start, end []byte, opts ...CallOption) (DeleteRangeResult, error) {
+func (c *Client) DeleteRange(ctx context.Context, start, end []byte, opts ...CallOption) (
+	_ DeleteRangeResult, err error) {
+	c, report := c.observe(ctx, "DeleteRange")
+	defer report.end(&err)
 	res, err := c.deleteRange(ctx, start, end, opts)
 	if err != nil {
 		return res, &OpError{Op: "delete range", Key: start, Err: err}

@@ -10,7 +10,8 @@
 // A Client is safe for concurrent use, and made for many concurrent callers: their operations
 // share one stream per node. Close it when done.
 //
-// Give contexts a deadline. Without one a call waits until the cluster can serve it.
+// Give contexts a deadline, or set Options.Timeout. Without either a call waits until the cluster can serve it. One that
+// runs out of time fails with a GaveUpError, which says what it has waited for.
 //
 // # Reads
 //
@@ -66,6 +67,10 @@
 // has failed for good by then: the client itself follows moved leaders and split shards, and
 // backs off from busy nodes. It ends calls with ErrBusy only if more than 1,000,000 operations or
 // 256 MiB are outstanding.
+//
+// # Metrics and traces
+//
+// Options.OnCall gets the context, name, duration, attempts and error of each call.
 //
 // # Certificates
 //

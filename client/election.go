@@ -17,12 +17,16 @@ type Leader struct {
 // Campaign waits until the caller leads the election with a name. An election is a lock whose holder publishes a
 // value, such as its address; see Lock for the order, names and errors. The leader resigns with Unlock. Campaign copies
 // the value. Keep it small: each handover reads those of all candidates.
-func (s *Session) Campaign(ctx context.Context, name string, value []byte) (*Lock, error) {
-	return s.acquire(ctx, "campaign", name, value)
+func (s *Session) Campaign(ctx context.Context, name string, value []byte) (_ *Lock, err error) {
+	c, report := s.c.observe(ctx, "Session.Campaign")
+	defer report.end(&err)
+	return s.acquire(ctx, c, "campaign", name, value)
 }
 
 // Leader returns the current leader of an election, linearizably. Without a candidate the error wraps ErrNotFound.
-func (c *Client) Leader(ctx context.Context, name string) (Leader, error) {
+func (c *Client) Leader(ctx context.Context, name string) (_ Leader, err error) {
+	c, report := c.observe(ctx, "Leader")
+	defer report.end(&err)
 	var queue []KeyValue
 	prefix, err := queuePrefix(name)
 	if err == nil {
@@ -42,7 +46,9 @@ func (c *Client) Leader(ctx context.Context, name string) (Leader, error) {
 // the sequence: that of ctx, a scan or a watch.
 func (c *Client) ObserveLeader(ctx context.Context, name string) iter.Seq2[Leader, error] {
 	return func(yield func(Leader, error) bool) {
+		c, report := c.observe(ctx, "ObserveLeader")
 		prefix, err := queuePrefix(name)
+		defer report.end(&err)
 		var last *Leader
 		for again := err == nil; again; again = errors.Is(err, ErrCompacted) {
 			err = c.followQueue(ctx, prefix, func(l Leader) bool {
@@ -52,7 +58,8 @@ func (c *Client) ObserveLeader(ctx context.Context, name string) iter.Seq2[Leade
 			})
 		}
 		if err != nil {
-			yield(Leader{}, queueError("observe", name, err))
+			err = queueError("observe", name, err)
+			yield(Leader{}, err)
 		}
 	}
 }

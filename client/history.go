@@ -30,7 +30,9 @@ type HistoryPage struct {
 // It takes about one request for each version, and needs the permission to read the key. It fails with
 // ErrFutureRevision if the revision was not allocated yet. One that is compacted or older than the retention
 // gives an empty page with Compacted.
-func (c *Client) History(ctx context.Context, key []byte, o HistoryOptions) (HistoryPage, error) {
+func (c *Client) History(ctx context.Context, key []byte, o HistoryOptions) (_ HistoryPage, err error) {
+	c, report := c.observe(ctx, "History")
+	defer report.end(&err)
 	page, err := c.history(ctx, key, o)
 	if err != nil {
 		return HistoryPage{}, &OpError{Op: "history", Key: key, Err: err}

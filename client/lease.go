@@ -43,7 +43,9 @@ const (
 //
 // With authentication on, KeepAlive, Revoke and a put with the lease fail with a DeniedError unless the user may write
 // all keys that the lease has, as in etcd.
-func (c *Client) Grant(ctx context.Context, ttl time.Duration, opts ...CallOption) (Lease, error) {
+func (c *Client) Grant(ctx context.Context, ttl time.Duration, opts ...CallOption) (_ Lease, err error) {
+	c, report := c.observe(ctx, "Grant")
+	defer report.end(&err)
 	o, err := collectOptions(takesLease, opts)
 	if err != nil {
 		return Lease{}, leaseError("grant", 0, err)
@@ -53,7 +55,9 @@ func (c *Client) Grant(ctx context.Context, ttl time.Duration, opts ...CallOptio
 
 // KeepAlive gives a lease its whole time to live again, once. It fails with ErrLeaseNotFound if the lease has ended,
 // and with an InvalidError for the lease of a key that was put WithTTL. For many leases use KeepAliveAll, or sessions.
-func (c *Client) KeepAlive(ctx context.Context, id LeaseID) (Lease, error) {
+func (c *Client) KeepAlive(ctx context.Context, id LeaseID) (_ Lease, err error) {
+	c, report := c.observe(ctx, "KeepAlive")
+	defer report.end(&err)
 	l, err := onlyLease(c.askLessor(ctx, shard.KindKeepAlive, &shard.LeaseRequest{IDs: []LeaseID{id}}))
 	if err == nil && l.TTL == 0 {
 		l, err = Lease{}, ErrLeaseNotFound
@@ -63,7 +67,9 @@ func (c *Client) KeepAlive(ctx context.Context, id LeaseID) (Lease, error) {
 
 // KeepAliveAll is KeepAlive for up to 10,000 leases in one command. It returns them in the order of ids. One
 // that has ended has TTL 0. If one is refused the call fails, although others may have been renewed.
-func (c *Client) KeepAliveAll(ctx context.Context, ids []LeaseID) ([]Lease, error) {
+func (c *Client) KeepAliveAll(ctx context.Context, ids []LeaseID) (_ []Lease, err error) {
+	c, report := c.observe(ctx, "KeepAliveAll")
+	defer report.end(&err)
 	res, err := c.AskLessor(ctx, shard.KindKeepAlive, shard.LeaseRequest{IDs: ids})
 	return res.Leases, err
 }
@@ -75,8 +81,10 @@ func (c *Client) KeepAliveAll(ctx context.Context, ids []LeaseID) ([]Lease, erro
 // that has begun, and Revoke may be called again to wait for it.
 //
 // The lease of a key that was put WithTTL is refused with an InvalidError. Delete the key instead.
-func (c *Client) Revoke(ctx context.Context, id LeaseID) error {
-	_, err := c.AskLessor(ctx, shard.KindRevoke, shard.LeaseRequest{ID: id})
+func (c *Client) Revoke(ctx context.Context, id LeaseID) (err error) {
+	c, report := c.observe(ctx, "Revoke")
+	defer report.end(&err)
+	_, err = c.AskLessor(ctx, shard.KindRevoke, shard.LeaseRequest{ID: id})
 	return err
 }
 
@@ -84,7 +92,9 @@ func (c *Client) Revoke(ctx context.Context, id LeaseID) error {
 // If the call found no keys to delete, it is a revision that was the newest during the call. A read at the revision finds
 // none of the keys. It costs one or two more questions to the meta shard. After a change of leader during the call it
 // is the newest revision, unless the user may read all keys.
-func (c *Client) RevokeWithRevision(ctx context.Context, id LeaseID) (Revision, error) {
+func (c *Client) RevokeWithRevision(ctx context.Context, id LeaseID) (_ Revision, err error) {
+	c, report := c.observe(ctx, "RevokeWithRevision")
+	defer report.end(&err)
 	if sharedlease.IsID(id) {
 		return 0, leaseError("revoke", id, sharedlease.ErrControl)
 	}
@@ -142,7 +152,9 @@ func (c *Client) lastDetached(ctx context.Context, id LeaseID, after, upTo Revis
 
 // TimeToLive returns the state of a lease. It fails with ErrLeaseNotFound if the lease has ended. LeaseKeys returns its
 // keys.
-func (c *Client) TimeToLive(ctx context.Context, id LeaseID) (Lease, error) {
+func (c *Client) TimeToLive(ctx context.Context, id LeaseID) (_ Lease, err error) {
+	c, report := c.observe(ctx, "TimeToLive")
+	defer report.end(&err)
 	return onlyLease(c.AskLessor(ctx, shard.KindTimeToLive, shard.LeaseRequest{ID: id}))
 }
 
@@ -151,9 +163,12 @@ func (c *Client) TimeToLive(ctx context.Context, id LeaseID) (Lease, error) {
 // sequence: ErrLeaseNotFound if the lease has ended, a DeniedError if it has a key that the user may not read.
 func (c *Client) LeaseKeys(ctx context.Context, id LeaseID) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
-		for page, err := range c.leasePages(ctx, shard.KindLeaseKeys, id) {
-			if err != nil {
-				yield(nil, leaseError("list keys of", id, err))
+		var err error
+		c, report := c.observe(ctx, "LeaseKeys")
+		defer report.end(&err)
+		for page, failure := range c.leasePages(ctx, shard.KindLeaseKeys, id) {
+			if err = leaseError("list keys of", id, failure); err != nil {
+				yield(nil, err)
 				return
 			}
 			for _, k := range page.Keys {
@@ -170,9 +185,12 @@ func (c *Client) LeaseKeys(ctx context.Context, id LeaseID) iter.Seq2[[]byte, er
 // user may not read.
 func (c *Client) Leases(ctx context.Context) iter.Seq2[Lease, error] {
 	return func(yield func(Lease, error) bool) {
-		for page, err := range c.leasePages(ctx, shard.KindListLeases, 0) {
-			if err != nil {
-				yield(Lease{}, leaseError("list every", 0, err))
+		var err error
+		c, report := c.observe(ctx, "Leases")
+		defer report.end(&err)
+		for page, failure := range c.leasePages(ctx, shard.KindListLeases, 0) {
+			if err = leaseError("list every", 0, failure); err != nil {
+				yield(Lease{}, err)
 				return
 			}
 			for _, l := range page.Leases {
@@ -199,7 +217,10 @@ func (c *Client) leasePages(ctx context.Context, kind shard.Kind, first LeaseID)
 // TimeToLive, whose commands it sends. It takes their whole request and returns their whole result: a restore needs
 // Ownerless, and etcd's API needs Newest. After a success there is a lease for each one that was named, except in a
 // revoke.
-func (c *Client) AskLessor(ctx context.Context, kind shard.Kind, q shard.LeaseRequest) (shard.LeaseResult, error) {
+func (c *Client) AskLessor(ctx context.Context, kind shard.Kind, q shard.LeaseRequest) (
+	_ shard.LeaseResult, err error) {
+	c, report := c.observe(ctx, "AskLessor")
+	defer report.end(&err)
 	op, leases := "", 1
 	switch kind {
 	case shard.KindGrant:

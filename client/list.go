@@ -38,13 +38,18 @@ type Child struct {
 // most about one request for each, however many keys it has. Errors are those of Scan, and end the sequence.
 func (c *Client) List(ctx context.Context, o ListOptions) iter.Seq2[Child, error] {
 	return func(yield func(Child, error) bool) {
+		var err error
+		c, report := c.observe(ctx, "List")
+		defer report.end(&err)
 		if len(o.Delimiter) == 0 {
 			invalid := &InvalidError{Field: "delimiter", Reason: `is empty; give one like "/", or use Scan for all keys`}
-			yield(Child{}, &OpError{Op: "list", Key: o.Prefix, Err: invalid})
+			err = &OpError{Op: "list", Key: o.Prefix, Err: invalid}
+			yield(Child{}, err)
 			return
 		}
 		listed, q := 0, listing.Query{Prefix: o.Prefix, Delimiter: o.Delimiter, Start: o.Start}
-		for child, err := range listing.Children(q, c.listReader(ctx, o)) {
+		var child listing.Child
+		for child, err = range listing.Children(q, c.listReader(ctx, o)) {
 			listed++
 			if !yield(Child(child), err) || listed == o.Limit {
 				return
@@ -56,6 +61,8 @@ func (c *Client) List(ctx context.Context, o ListOptions) iter.Seq2[Child, error
 // ListPage returns one page of a List. resume is the Start of the next page, or nil after the last. That page is read
 // from the same state if its Revision is the one that At was set to.
 func (c *Client) ListPage(ctx context.Context, o ListOptions) (children []Child, resume []byte, err error) {
+	c, report := c.observe(ctx, "ListPage")
+	defer report.end(&err)
 	limit := defaultPageRows
 	if o.Limit > 0 {
 		limit, o.Limit = o.Limit, 0

@@ -17,6 +17,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 )
 
@@ -33,6 +34,8 @@ type Lock struct {
 	queued  chan struct{}
 	left    chan struct{} // closed when run has returned
 	leftErr error         // why the key may be left to the lease
+
+	unlocker atomic.Pointer[Client] // of the last Unlock, for whose report the delete counts
 }
 
 const (
@@ -50,20 +53,22 @@ const (
 //
 // The error wraps the context's, the session's, ErrLockLost, or that of a read or write. A call that fails leaves the
 // queue. It waits up to a second for that, unless a request has timed out, and then goes on in the background.
-func (s *Session) Lock(ctx context.Context, name string) (*Lock, error) {
-	return s.acquire(ctx, "lock", name, nil)
+func (s *Session) Lock(ctx context.Context, name string) (_ *Lock, err error) {
+	c, report := s.c.observe(ctx, "Session.Lock")
+	defer report.end(&err)
+	return s.acquire(ctx, c, "lock", name, nil)
 }
 
-func (s *Session) acquire(ctx context.Context, op, name string, value []byte) (*Lock, error) {
+func (s *Session) acquire(ctx context.Context, c *Client, op, name string, value []byte) (*Lock, error) {
 	prefix, err := queuePrefix(name)
 	if err = cmp.Or(err, ctx.Err(), s.Err()); err != nil {
 		return nil, queueError(op, name, err)
 	}
 	l := &Lock{session: s, key: slices.Concat(prefix, []byte(rand.Text())), queued: make(chan struct{}), left: make(chan struct{})}
 	l.ctx, l.end = context.WithCancelCause(s.ctx)
-	go l.run(bytes.Clone(value))
+	go l.run(c, bytes.Clone(value))
 	keep := context.AfterFunc(ctx, func() { l.end(ctx.Err()) })
-	behind, err := l.awaitTurn(prefix)
+	behind, err := l.awaitTurn(c, prefix)
 	if !keep() {
 		err = ctx.Err()
 	}
@@ -73,36 +78,36 @@ func (s *Session) acquire(ctx context.Context, op, name string, value []byte) (*
 	l.end(err)
 	switch {
 	case err == ctx.Err() && !behind: // the call has waited for the cluster, and not for a holder
-		err = l.gaveUp(err)
+		err = l.gaveUp(c, err)
 	case errors.As(err, new(*GaveUpError)): // a request has taken the whole timeout
 		return nil, queueError(op, name, err)
 	}
 	select {
 	case <-l.left:
 	case <-time.After(leaveTimeout):
-	case <-s.c.expired():
+	case <-c.expired():
 	}
 	return nil, queueError(op, name, err)
 }
 
 // gaveUp returns the error of a call that has stopped waiting for a write of the lock's key.
-func (l *Lock) gaveUp(cause error) error {
-	span, err := l.session.c.keys.keySpan(l.key)
+func (l *Lock) gaveUp(c *Client, cause error) error {
+	span, err := c.keys.keySpan(l.key)
 	if err != nil {
 		return err
 	}
-	return l.session.c.gaveUp(span, cause)
+	return c.gaveUp(span, cause)
 }
 
 // run puts the key, watches it until the lock ends, and deletes it. An undetermined put is repeated until its outcome is
 // known, also if the caller has gone. Otherwise it could take effect after the delete, and block the queue as long as
 // the session lives.
-func (l *Lock) run(value []byte) {
+func (l *Lock) run(c *Client, value []byte) {
 	defer close(l.left)
 	s := l.session
-	op, err := s.c.NewOperation(l.ctx)
+	op, err := c.NewOperation(l.ctx)
 	put := func(ctx context.Context) (err error) {
-		l.revision, err = s.c.Put(ctx, l.key, value, WithLease(s.id), WithOperation(op))
+		l.revision, err = c.Put(ctx, l.key, value, WithLease(s.id), WithOperation(op))
 		if errors.Is(err, ErrLeaseNotFound) {
 			return errSessionRevoked
 		}
@@ -122,11 +127,11 @@ func (l *Lock) run(value []byte) {
 	}
 	if err == nil {
 		close(l.queued)
-		err = cmp.Or(s.c.awaitChange(l.ctx, KeyValue{Key: l.key, Revision: l.revision}, l.revision), ErrLockLost)
+		err = cmp.Or(c.awaitChange(l.ctx, KeyValue{Key: l.key, Revision: l.revision}, l.revision), ErrLockLost)
 	}
 	l.end(err)
 	l.leftErr = s.retry(func(ctx context.Context) error {
-		_, err := s.c.Delete(ctx, l.key)
+		_, err := cmp.Or(l.unlocker.Load(), c).Delete(ctx, l.key)
 		return err
 	})
 }
@@ -147,14 +152,14 @@ func (s *Session) retry(write func(context.Context) error) error {
 }
 
 // awaitTurn returns nil when the key is the first of its queue. behind says that it has seen another key before it.
-func (l *Lock) awaitTurn(prefix []byte) (behind bool, err error) {
+func (l *Lock) awaitTurn(c *Client, prefix []byte) (behind bool, err error) {
 	select {
 	case <-l.queued:
 	case <-l.Done():
 		return false, l.Err()
 	}
 	for ; ; behind = true {
-		queue, at, err := l.session.c.readQueue(l.ctx, prefix)
+		queue, at, err := c.readQueue(l.ctx, prefix)
 		place := slices.IndexFunc(queue, func(kv KeyValue) bool { return kv.Revision == l.revision })
 		switch {
 		case err != nil || place == 0:
@@ -162,7 +167,7 @@ func (l *Lock) awaitTurn(prefix []byte) (behind bool, err error) {
 		case place < 0:
 			return behind, ErrLockLost
 		}
-		if err := l.session.c.awaitChange(l.ctx, queue[place-1], at); err != nil {
+		if err := c.awaitChange(l.ctx, queue[place-1], at); err != nil {
 			return true, err
 		}
 	}
@@ -252,14 +257,17 @@ func (l *Lock) Err() error {
 // first, the release goes on in the background. If the session has ended, the error is the session's, and the lock goes
 // with the lease. Unlock never affects another holder, and may be called again.
 func (l *Lock) Unlock(ctx context.Context) (err error) {
+	c, report := l.session.c.observe(ctx, "Lock.Unlock")
+	defer report.end(&err)
+	l.unlocker.Store(c)
 	l.end(ErrUnlocked)
 	select {
 	case <-l.left:
 		err = l.leftErr
 	case <-ctx.Done():
-		err = l.stillLeaving(ctx.Err())
-	case <-l.session.c.expired():
-		err = l.stillLeaving(context.DeadlineExceeded)
+		err = l.stillLeaving(c, ctx.Err())
+	case <-c.expired():
+		err = l.stillLeaving(c, context.DeadlineExceeded)
 	}
 	if err == nil {
 		return nil
@@ -267,6 +275,6 @@ func (l *Lock) Unlock(ctx context.Context) (err error) {
 	return queueError("unlock", string(l.key[:bytes.LastIndexByte(l.key, '/')]), err)
 }
 
-func (l *Lock) stillLeaving(cause error) error {
-	return fmt.Errorf("%w; the release goes on in the background", l.gaveUp(cause))
+func (l *Lock) stillLeaving(c *Client, cause error) error {
+	return fmt.Errorf("%w; the release goes on in the background", l.gaveUp(c, cause))
 }

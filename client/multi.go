@@ -18,6 +18,8 @@ const (
 // moment, unless they are read AtRevision. found[i] belongs to keys[i]; its Revision is 0 if the
 // key has no value. The error is that of the first key that could not be read.
 func (c *Client) MultiGet(ctx context.Context, keys [][]byte, opts ...CallOption) (found []KeyValue, err error) {
+	c, report := c.observe(ctx, "MultiGet")
+	defer report.end(&err)
 	o, err := collectOptions(takesRevision|takesAnyReplica|takesStale|takesKeysOnly|takesTentative, opts)
 	if err != nil {
 		return nil, &OpError{Op: "get", Err: err}
@@ -53,6 +55,11 @@ func (c *Client) MultiGet(ctx context.Context, keys [][]byte, opts ...CallOption
 // If several pairs have one key, each is written, and the value of the last one stays: it is sent when the others
 // have ended. Those others may be written in any order.
 func (c *Client) MultiPut(ctx context.Context, pairs []KeyValue, opts ...CallOption) (revisions []Revision, errs []error) {
+	c, report := c.observe(ctx, "MultiPut")
+	defer func() {
+		first := cmp.Or(errs...)
+		report.end(&first)
+	}()
 	o, err := collectOptions(takesRetries|takesLease|takesTTL, opts)
 	for i := 0; err == nil && i < len(pairs); i++ {
 		err = c.checkKeepsLease(ctx, pairs[i].Key, o.lease)

@@ -29,7 +29,7 @@ import (
 // WithPrefix makes no request. The new client uses the connections and options of c, and its Close does nothing: it
 // ends when the client that Open has returned is closed.
 func (c *Client) WithPrefix(prefix []byte) *Client {
-	return &Client{shared: c.shared, keys: namespaceOf(slices.Concat(c.keys.prefix, prefix))}
+	return &Client{shared: c.shared, keys: namespaceOf(slices.Concat(c.keys.prefix, prefix)), onCall: c.onCall}
 }
 
 // withoutPrefix returns a client for all keys of the cluster.

@@ -116,7 +116,9 @@ func WithProgress(f func(DeleteRangeResult)) CallOption {
 
 // NewOperation returns an operation for one write. Its start revision is the newest one.
 // The operation can be repeated until that revision is older than the retention.
-func (c *Client) NewOperation(ctx context.Context) (Operation, error) {
+func (c *Client) NewOperation(ctx context.Context) (_ Operation, err error) {
+	c, report := c.observe(ctx, "NewOperation")
+	defer report.end(&err)
 	start, err := c.Revision(ctx)
 	if err != nil {
 		return Operation{}, err

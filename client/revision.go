@@ -11,7 +11,9 @@ import (
 // Revision returns the newest revision of the cluster. No write that was acknowledged before the call
 // has a larger one, and all that begin after it returns have. It can be read at (AtRevision,
 // ScanOptions.Revision) until it is compacted or older than the retention.
-func (c *Client) Revision(ctx context.Context) (Revision, error) {
+func (c *Client) Revision(ctx context.Context) (_ Revision, err error) {
+	c, report := c.observe(ctx, "Revision")
+	defer report.end(&err)
 	r, err := c.Revisions(ctx)
 	return r.Newest, err
 }
@@ -21,7 +23,9 @@ type Revisions = shard.Revisions
 
 // Revisions returns the newest revision, as Revision does, and the compacted one. Both are of one moment
 // during the call. It takes no revision, and concurrent calls share one request.
-func (c *Client) Revisions(ctx context.Context) (Revisions, error) {
+func (c *Client) Revisions(ctx context.Context) (_ Revisions, err error) {
+	c, report := c.observe(ctx, "Revisions")
+	defer report.end(&err)
 	r, err := c.askRevisions(ctx)
 	if err != nil {
 		return Revisions{}, &OpError{Op: "ask for the newest revision", Err: err}
@@ -37,7 +41,9 @@ func (c *Client) Revisions(ctx context.Context) (Revisions, error) {
 // The error is ErrCompacted if r is not above the compacted revision, and ErrFutureRevision if it is
 // above the newest one. After a lost answer the request is repeated, and succeeds if r is compacted
 // by then. After ErrUndetermined, call Revisions to find out.
-func (c *Client) Compact(ctx context.Context, r Revision) error {
+func (c *Client) Compact(ctx context.Context, r Revision) (err error) {
+	c, report := c.observe(ctx, "Compact")
+	defer report.end(&err)
 	cmd := shard.Command{Kind: shard.KindCompact, Revision: min(r, shard.MaxRevision)}
 	if _, err := c.write(ctx, newCall(), &cmd, callOptions{}); err != nil {
 		return &OpError{Op: "compact", Err: err}
@@ -57,7 +63,7 @@ type revisionQuestions struct {
 }
 
 type revisionQuestion struct {
-	client    *Client
+	client    *shared
 	request   router.Request
 	answered  chan struct{} // closed once revisions and err are set
 	revisions Revisions
@@ -76,13 +82,14 @@ func (c *Client) askRevisions(ctx context.Context) (Revisions, error) {
 	s := &c.questions
 	s.mu.Lock()
 	if s.next == nil {
-		s.next = &revisionQuestion{client: c, answered: make(chan struct{})}
+		s.next = &revisionQuestion{client: c.shared, answered: make(chan struct{})}
 	}
 	q := s.next
 	s.mu.Unlock()
 	s.send()
 	select {
 	case <-q.answered:
+		c.report.noteAttempts(q.request.Attempts())
 		return q.revisions, q.err
 	case <-ctx.Done():
 		return Revisions{}, c.gaveUp(shard.SystemSpan(), ctx.Err())

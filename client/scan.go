@@ -45,7 +45,9 @@ const defaultPageRows = 1000
 // ErrCompacted. Rows belong to the caller. Pages are prefetched, from several shards at the same time.
 func (c *Client) Scan(ctx context.Context, o ScanOptions) iter.Seq2[KeyValue, error] {
 	return func(yield func(KeyValue, error) bool) {
+		c, report := c.observe(ctx, "Scan")
 		s, err := c.newScan(&o)
+		defer report.end(&err)
 		if err == nil {
 			err = s.run(ctx, func(rows []shard.Row) bool {
 				for i := range rows {
@@ -57,7 +59,8 @@ func (c *Client) Scan(ctx context.Context, o ScanOptions) iter.Seq2[KeyValue, er
 			})
 		}
 		if err != nil {
-			yield(KeyValue{}, &OpError{Op: "scan", Key: o.Start, Err: err})
+			err = &OpError{Op: "scan", Key: o.Start, Err: err}
+			yield(KeyValue{}, err)
 		}
 	}
 }
@@ -69,6 +72,8 @@ func (c *Client) Scan(ctx context.Context, o ScanOptions) iter.Seq2[KeyValue, er
 // range. A page crosses shards until it has its rows, or about PageBytes. Only the
 // last page may have no rows.
 func (c *Client) ScanPage(ctx context.Context, o ScanOptions) (rows []KeyValue, resume []byte, err error) {
+	c, report := c.observe(ctx, "ScanPage")
+	defer report.end(&err)
 	s, err := c.newScan(&o)
 	if err == nil {
 		s.rowsLeft, s.bytesLeft = min(s.rowsLeft, s.pageRows), shard.PageBytesMax

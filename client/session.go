@@ -50,13 +50,15 @@ var (
 //
 // A session survives an outage of half its ttl. Replacing the leader of the meta shard takes about 3 s, so choose 10 s
 // or more.
-func (c *Client) NewSession(ctx context.Context, ttl time.Duration) (*Session, error) {
+func (c *Client) NewSession(ctx context.Context, ttl time.Duration) (_ *Session, err error) {
+	inner, report := c.observe(ctx, "NewSession")
+	defer report.end(&err)
 	all := &c.sessions
 	sent := all.now()
-	l, err := c.Grant(ctx, ttl)
+	l, err := inner.Grant(ctx, ttl)
 	if now := all.now(); err == nil && now-sent > l.TTL/keepAlivesPerTTL { // the grant has waited for a leader
 		sent = now
-		l, err = c.KeepAlive(ctx, l.ID)
+		l, err = inner.KeepAlive(ctx, l.ID)
 	}
 	if err != nil {
 		return nil, err
@@ -113,11 +115,13 @@ func (s *Session) expiryDue() {
 
 // Close ends the session and revokes its lease. It returns when the keys are deleted. A lease that is gone already is no
 // error. After an error the lease expires by itself.
-func (s *Session) Close(ctx context.Context) error {
+func (s *Session) Close(ctx context.Context) (err error) {
+	c, report := s.c.observe(ctx, "Session.Close")
+	defer report.end(&err)
 	s.c.sessions.mu.Lock()
 	s.end(ErrSessionClosed)
 	s.c.sessions.mu.Unlock()
-	if err := s.c.Revoke(ctx, s.id); !errors.Is(err, ErrLeaseNotFound) {
+	if err := c.Revoke(ctx, s.id); !errors.Is(err, ErrLeaseNotFound) {
 		return err
 	}
 	return nil

@@ -109,17 +109,19 @@ type watchAnswer struct {
 //
 // With a From of 0, Watch returns when the writes that precede the watch are visible to reads. It waits at most three
 // seconds for a shard that is unavailable, and does not fail because of one unless Options.Timeout is shorter.
-func (c *Client) Watch(ctx context.Context, o WatchOptions) (*Watcher, error) {
+func (c *Client) Watch(ctx context.Context, o WatchOptions) (_ *Watcher, err error) {
+	inner, report := c.observe(ctx, "Watch")
+	defer report.end(&err)
 	options, err := o.routerOptions(c.keys)
 	if err == nil && o.From == 0 {
-		options.After, err = c.newestRevision(ctx)
+		options.After, err = inner.newestRevision(ctx)
 	}
 	w := &Watcher{client: c, interval: o.ProgressInterval, from: options.After + 1}
 	if err == nil {
 		w.watch, err = c.router.Watch(options)
 	}
 	if err == nil && o.From == 0 {
-		err = c.awaitStart(ctx, w.watch, &options)
+		err = inner.awaitStart(ctx, w.watch, &options)
 	}
 	if err != nil {
 		return nil, &OpError{Op: "watch", Key: o.Key, Err: err}
@@ -256,7 +258,7 @@ func (w *Watcher) await() watchAnswer {
 			ctx, cancel := context.WithTimeout(w.ctx, max(w.interval, time.Second))
 			go func() { // events must not wait for the meta shard
 				defer cancel()
-				_, _ = w.RequestProgress(ctx) // it is repeated after the next interval
+				_, _ = w.requestProgress(ctx, w.client.unobserved()) // it is repeated after the next interval
 			}()
 		}
 	}
@@ -274,8 +276,14 @@ func (w *Watcher) eventOf(e *shard.Event) Event {
 
 // RequestProgress returns the newest revision of the cluster, as Client.Revision does. Next will return a response whose
 // Revision is not below it, also if there are no events. A cache that follows the watch is up to date then.
-func (w *Watcher) RequestProgress(ctx context.Context) (Revision, error) {
-	newest, err := w.client.Revision(ctx)
+func (w *Watcher) RequestProgress(ctx context.Context) (_ Revision, err error) {
+	c, report := w.client.observe(ctx, "Watcher.RequestProgress")
+	defer report.end(&err)
+	return w.requestProgress(ctx, c)
+}
+
+func (w *Watcher) requestProgress(ctx context.Context, c *Client) (Revision, error) {
+	newest, err := c.Revision(ctx)
 	if err == nil {
 		w.watch.RequestProgress(newest)
 	}

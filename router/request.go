@@ -84,6 +84,9 @@ func (f callback) Complete(q *Request) { f(q.result, q.err) }
 // the result's slices.
 func (q *Request) Result() (shard.Result, error) { return q.result, q.err }
 
+// Attempts returns how often a request whose Completer was called has been sent.
+func (q *Request) Attempts() int { return q.attempts }
+
 // keptBytes bounds the memory that a reused request keeps.
 const keptBytes = 64 << 10
 
