@@ -75,6 +75,10 @@ var everyCall = []struct {
 		_, errs := s.MultiPut(ctx, pairs)
 		return cmp.Or(errs[max(len(errs)-1, 0):]...)
 	}},
+	{"MultiPut of a repeated key", func(ctx context.Context, s *subject) error {
+		_, errs := s.MultiPut(ctx, []client.KeyValue{{Key: keyK}, {Key: keyK}})
+		return cmp.Or(errs...)
+	}},
 	{"MultiPut with a TTL", func(ctx context.Context, s *subject) error {
 		pairs, _ := s.manyPairs()
 		_, errs := s.MultiPut(ctx, pairs, client.WithTTL(time.Hour))

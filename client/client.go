@@ -52,14 +52,14 @@ type Options struct {
 	// one. Without ServerName each node's certificate must name the host that was dialled. Open keeps a copy.
 	TLS *tls.Config
 
-	// OnCall, if not nil, is a hook for metrics and traces. It is called once for each call of the program that can make
-	// requests, with that call's context, just before the call returns. What the client does within a call, or in the
-	// background, is not reported on its own. It runs on the caller's goroutine, so it must be quick and safe for
-	// concurrent use. Calls that it makes itself are reported too.
+	// OnCall, if not nil, is a hook for metrics and traces. It is called once for each call of the program that can
+	// make requests, with that call's context, just before the call returns. What the client does within a call, or in
+	// the background, is not reported on its own. The hook runs on the caller's goroutine, so it must be quick and safe
+	// for concurrent use.
 	//
-	// A sequence, such as that of Scan, is reported when its loop ends, and the duration includes the loop's body. Watch is
-	// reported when the watch has begun, and Watcher.Next is not reported. The duration of Session.Lock includes the wait
-	// for earlier holders.
+	// A sequence, such as that of Scan, is reported when its loop ends, and the duration includes the loop's body.
+	// Watch is reported when the watch has begun, and Watcher.Next is not reported. The duration of Session.Lock
+	// includes the wait for earlier holders.
 	OnCall func(ctx context.Context, call CallInfo)
 }
 

@@ -10,8 +10,8 @@
 // A Client is safe for concurrent use, and made for many concurrent callers: their operations
 // share one stream per node. Close it when done.
 //
-// Give contexts a deadline, or set Options.Timeout. Without either a call waits until the cluster can serve it. One that
-// runs out of time fails with a GaveUpError, which says what it has waited for.
+// Give contexts a deadline, or set Options.Timeout. Without either a call waits until the cluster can serve it. One
+// that runs out of time fails with a GaveUpError, which says what it has waited for.
 //
 // # Reads
 //

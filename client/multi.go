@@ -65,17 +65,36 @@ func (c *Client) MultiPut(ctx context.Context, pairs []KeyValue, opts ...CallOpt
 		err = c.checkKeepsLease(ctx, pairs[i].Key, o.lease)
 	}
 	if err != nil {
-		for i := range pairs {
-			errs = append(errs, &OpError{Op: "put", Key: pairs[i].Key, Err: err})
-		}
-		return make([]Revision, len(pairs)), errs
+		return refusePairs(pairs, err)
 	}
-	return putInOrder(pairs, func(pairs []KeyValue) ([]Revision, []error) {
+	return putInOrder(pairs, untilGivenUp(func(pairs []KeyValue) ([]Revision, []error) {
 		if o.ttl != nil {
 			return c.multiPutWithTTL(ctx, pairs, o)
 		}
 		return c.multiPut(ctx, pairs, o)
-	})
+	}))
+}
+
+func refusePairs(pairs []KeyValue, err error) (revisions []Revision, errs []error) {
+	for i := range pairs {
+		errs = append(errs, &OpError{Op: "put", Key: pairs[i].Key, Err: err})
+	}
+	return make([]Revision, len(pairs)), errs
+}
+
+// untilGivenUp returns a put that refuses all pairs once a pair of an earlier call has given up.
+func untilGivenUp(put func([]KeyValue) ([]Revision, []error)) func([]KeyValue) ([]Revision, []error) {
+	var unsent error
+	return func(pairs []KeyValue) ([]Revision, []error) {
+		if unsent != nil {
+			return refusePairs(pairs, unsent)
+		}
+		revisions, errs := put(pairs)
+		for i := 0; i < len(errs) && unsent == nil; i++ {
+			unsent = unsentAfter(errs[i])
+		}
+		return revisions, errs
+	}
 }
 
 func (c *Client) multiPut(ctx context.Context, pairs []KeyValue, o callOptions) (revisions []Revision, errs []error) {

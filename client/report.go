@@ -16,13 +16,13 @@ import (
 
 // CallInfo describes a call that has ended. See Options.OnCall.
 type CallInfo struct {
-	// Name is that of the method: "Get" or "Transact" for one of Client, and otherwise like "Session.Lock". It never has
-	// a key, so it suits the label of a metric.
+	// Name is that of the method: "Get" or "Transact" for one of Client, and otherwise like "Session.Lock". It never
+	// has a key, so it suits the label of a metric.
 	Name     string
 	Start    time.Time
 	Duration time.Duration
-	// Attempts is 1 unless something was repeated. For Transact it is how often the function was called. For other calls
-	// it is how often their most repeated request was sent. A request that calls share counts only if it has ended.
+	// Attempts is 1 unless something was repeated. For Transact it is how often the function was called. For other
+	// calls it is how often their most repeated request was sent. One that calls share counts only if it has ended.
 	Attempts int
 	// Err is what the call has returned, also if that is ErrNotFound. For MultiPut it is the first error.
 	Err error

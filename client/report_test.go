@@ -64,7 +64,8 @@ func TestEveryCallIsReportedOnce(t *testing.T) {
 	address, stop := startNode()
 	defer stop()
 	var r reports
-	root := must(client.Open(t.Context(), client.Options{Endpoints: []string{address}, Logger: quiet(), OnCall: r.onCall}))
+	o := client.Options{Endpoints: []string{address}, Logger: quiet(), OnCall: r.onCall}
+	root := must(client.Open(t.Context(), o))
 	defer root.Close()
 	for _, c := range everyCall {
 		if slices.Contains(notReportedYet, c.name) {

@@ -1,7 +1,8 @@
 package client
 
 // The router ends each request at Options.Timeout, and says why. A call that waits for anything else, such as a shared
-// request, a mutex or a watch, must do both itself: it bounds the wait by expired or withTimeout, and fails with gaveUp.
+// request, a mutex or a watch, must do both itself: it bounds the wait by expired or withTimeout, and fails with
+// gaveUp.
 
 import (
 	"context"
@@ -37,8 +38,8 @@ func (c *Client) gaveUp(span shard.Span, cause error) error {
 	return err
 }
 
-// withoutEffect returns the GaveUpError within err, for a call that it has ended before the call's own write. It returns
-// nil if there is none.
+// withoutEffect returns the GaveUpError within err, for a call that it has ended before the call's own write. It
+// returns nil if there is none.
 func withoutEffect(err error) error {
 	gaveUp, ok := errors.AsType[*GaveUpError](err)
 	if !ok {

@@ -223,45 +223,44 @@ func (c *Client) writeWithTTL(ctx context.Context, o callOptions, write func(cal
 
 // multiPutWithTTL asks for a lease for each portion, because all pairs together may take longer than the TTL.
 func (c *Client) multiPutWithTTL(ctx context.Context, pairs []KeyValue, o callOptions) ([]Revision, []error) {
-	revisions, errs := make([]Revision, len(pairs)), make([]error, len(pairs))
-	var unsent error
-	for start := 0; start < len(pairs); start += multiOpsMax {
-		end := min(start+multiOpsMax, len(pairs))
-		var pending []int
-		for i := start; i < end; i++ {
-			pending = append(pending, i)
-		}
-		write := func(o callOptions) error {
-			portion := make([]KeyValue, len(pending))
-			for j, i := range pending {
-				portion[j] = pairs[i]
-			}
-			written, failed := c.multiPut(ctx, portion, o)
-			for j, i := range pending {
-				revisions[i], errs[i] = written[j], nil
-				if failed != nil {
-					errs[i] = failed[j]
-				}
-			}
-			pending = slices.DeleteFunc(pending, func(i int) bool { return !isLeaseRefused(errs[i]) })
-			if len(pending) > 0 {
-				return ErrLeaseNotFound
-			}
-			return nil
-		}
-		err := unsent
-		if err == nil {
-			err = c.writeWithTTL(ctx, o, write)
-		}
-		for _, i := range pending {
-			errs[i] = &OpError{Op: "put", Key: pairs[i].Key, Err: err}
-		}
-		for i := start; i < end && unsent == nil; i++ {
-			unsent = unsentAfter(errs[i])
-		}
+	put := untilGivenUp(func(pairs []KeyValue) ([]Revision, []error) { return c.putPortionWithTTL(ctx, pairs, o) })
+	revisions, errs := make([]Revision, 0, len(pairs)), make([]error, 0, len(pairs))
+	for portion := range slices.Chunk(pairs, multiOpsMax) {
+		written, failed := put(portion)
+		revisions, errs = append(revisions, written...), append(errs, failed...)
 	}
 	if cmp.Or(errs...) == nil {
 		return revisions, nil
+	}
+	return revisions, errs
+}
+
+// putPortionWithTTL returns an element of errs for each pair, also if all are written.
+func (c *Client) putPortionWithTTL(ctx context.Context, pairs []KeyValue, o callOptions) ([]Revision, []error) {
+	revisions, errs, pending := make([]Revision, len(pairs)), make([]error, len(pairs)), make([]int, len(pairs))
+	for i := range pending {
+		pending[i] = i
+	}
+	err := c.writeWithTTL(ctx, o, func(o callOptions) error {
+		portion := make([]KeyValue, len(pending))
+		for j, i := range pending {
+			portion[j] = pairs[i]
+		}
+		written, failed := c.multiPut(ctx, portion, o)
+		for j, i := range pending {
+			revisions[i], errs[i] = written[j], nil
+			if failed != nil {
+				errs[i] = failed[j]
+			}
+		}
+		pending = slices.DeleteFunc(pending, func(i int) bool { return !isLeaseRefused(errs[i]) })
+		if len(pending) > 0 {
+			return ErrLeaseNotFound
+		}
+		return nil
+	})
+	for _, i := range pending {
+		errs[i] = &OpError{Op: "put", Key: pairs[i].Key, Err: err}
 	}
 	return revisions, errs
 }

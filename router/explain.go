@@ -55,7 +55,8 @@ func (r *Router) explain(span shard.Span, cause error) *GaveUpError {
 	for _, s := range [...]shard.Span{span, shard.SystemSpan()} {
 		last := r.lastSetback(s)
 		if obstacle := r.spanObstacle(s, last.route); obstacle != "" || last.err != nil {
-			return &GaveUpError{Cause: cause, Attempts: max(last.attempts, 1), Last: unshared(last.err), Obstacle: obstacle}
+			attempts := max(last.attempts, 1)
+			return &GaveUpError{Cause: cause, Attempts: attempts, Last: unshared(last.err), Obstacle: obstacle}
 		}
 	}
 	return &GaveUpError{Cause: cause, Attempts: 1}
@@ -75,7 +76,7 @@ func (r *Router) lastSetback(span shard.Span) (last setback) {
 	return last
 }
 
-// spanObstacle returns the first obstacle of a span's shards, or "". unreached stands in for a route that is not cached.
+// spanObstacle returns the first obstacle of a span's shards, or "". unreached replaces a route that is not cached.
 func (r *Router) spanObstacle(span shard.Span, unreached *Route) string {
 	for q := (Request{key: span.Start, history: history{unreached: unreached}}); ; {
 		text := r.obstacle(&q)
