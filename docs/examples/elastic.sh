@@ -110,10 +110,10 @@ for key in user/20 user/30 user/40; do
 done
 expect 0 shard list
 cat "$out/stdout"
-refused shard split --key user/10 --at user/30
-refused shard split --key user/20 --at user/20
+refused shard split --key user/10 --at user/35
+document shard split --key user/10 --at user/20 --at user/30 --at user/40
 document shard list
-[ "$(occurrences keyspace)" -eq "$after" ] || fail "a refused command has split a shard"
+[ "$(occurrences keyspace)" -eq "$after" ] || fail "a refused or repeated command has split a shard"
 
 step "Move the shard of a key to another node: a dry run first, then for real."
 document status --wait --timeout 1m

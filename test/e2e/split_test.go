@@ -58,15 +58,15 @@ func TestSplitsUnderLoad(t *testing.T) {
 	w.finish(t)
 
 	refused := [][]string{
-		{"shard", "split", "--at", `\xc3\xa1`},                // a shard starts there
-		{"shard", "split", "2", "--at", `\xc3\xa2`},           // the key is in another shard
-		{"shard", "split", "1", "--at", "x"},                  // the meta shard
-		{"shard", "split", "999", "--at", "x"},                // does not exist
-		{"shard", "split", "--at", "x", "--at", "x"},          // one key twice
-		{"shard", "split", "--at", fmt.Sprintf("%08190d", 1)}, // the key is too long
-		{"shard", "split", "--at", "b", "--at", `\xc3\xa1`},   // one of the keys is valid
+		{"shard", "split", "2", "--at", `\xc3\xa2`},                        // the key is in another shard
+		{"shard", "split", "1", "--at", "x"},                               // the meta shard
+		{"shard", "split", "999", "--at", "x"},                             // does not exist
+		{"shard", "split", "--at", "x", "--at", "x"},                       // one key twice
+		{"shard", "split", "--at", fmt.Sprintf("%08190d", 1)},              // the key is too long
+		{"shard", "split", "--at", "b", "--at", fmt.Sprintf("%08190d", 1)}, // one of the keys is valid
 	}
 	shards := len(c.shardList())
+	c.mustRun(nil, "shard", "split", "--at", `\xc3\xa1`) // a shard starts there
 	for _, args := range refused {
 		want := 1
 		if args[len(args)-1] == args[len(args)-3] {
