@@ -21,11 +21,15 @@ func (rd *read) usagePage(v view, span shard.Span, at shard.Revision) (res shard
 	if !q.Span().Covers(span) {
 		return res, &shard.InvalidError{Field: "range", Reason: "has keys without the prefix"}
 	}
-	if q.Read == usage.ReadOutline {
-		var pieces []usage.Piece
+	var pieces []usage.Piece
+	switch q.Read {
+	case usage.ReadOutline:
 		pieces, res.Resume, err = rd.outline(v, span, at)
 		res.Value = usage.AppendOutline(nil, pieces)
-	} else {
+	case usage.ReadPieces:
+		pieces, res.Resume, err = rd.r.store.walkFinePieces(v, span, at, q.PieceBytes)
+		res.Value = usage.AppendOutline(nil, pieces)
+	default:
 		t := usage.NewTree(q.Query)
 		res.Resume, err = rd.r.store.walkSizes(v, span, at, q.Read == usage.ReadExact, t.Add)
 		res.Value = usage.AppendPage(nil, t)
@@ -78,9 +82,36 @@ func (rd *read) outline(v view, span shard.Span, at shard.Revision) (pieces []us
 
 // walkPieces walks one page, and appends it as pieces of the size of segments.
 func (s *Store) walkPieces(pieces []usage.Piece, v view, span shard.Span, at shard.Revision) (_ []usage.Piece, resume []byte, err error) {
+	isFull := func(p *usage.Piece, _ []byte, _ int) bool { return p.Keys == uint64(s.cfg.Counts.SegmentKeys) }
+	return s.appendWalked(pieces, v, span, at, isFull)
+}
+
+// walkFinePieces returns a page of usage.ReadPieces.
+func (s *Store) walkFinePieces(
+	v view, span shard.Span, at shard.Revision, pieceBytes uint64,
+) (pieces []usage.Piece, resume []byte, err error) {
+	ended := 0
+	pieces, resume, err = s.appendWalked(nil, v, span, at, func(p *usage.Piece, key []byte, size int) bool {
+		ends := ended < outlinePiecesMax && p.EndsBefore(key, size, pieceBytes)
+		if ends {
+			ended++
+		}
+		return ends
+	})
+	if len(pieces) > outlinePiecesMax { // the last one has all the rest
+		return pieces[:outlinePiecesMax], pieces[outlinePiecesMax].Start, err
+	}
+	return pieces, resume, err
+}
+
+// appendWalked walks one page, and appends it as pieces. endsBefore is asked before each key is added to one.
+func (s *Store) appendWalked(
+	pieces []usage.Piece, v view, span shard.Span, at shard.Revision,
+	endsBefore func(p *usage.Piece, key []byte, size int) bool,
+) (_ []usage.Piece, resume []byte, err error) {
 	p := usage.Piece{Span: span}
 	resume, err = s.walkSizes(v, span, at, false, func(key []byte, size int) {
-		if p.Keys == uint64(s.cfg.Counts.SegmentKeys) {
+		if endsBefore(&p, key, size) {
 			p.End = bytes.Clone(key)
 			pieces, p = append(pieces, p), usage.Piece{Span: shard.Span{Start: p.End, End: span.End}}
 		}

@@ -571,7 +571,8 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	Diagnosis_Callers_FullMethodName = "/kiloraft.v1.Diagnosis/Callers"
+	Diagnosis_Callers_FullMethodName   = "/kiloraft.v1.Diagnosis/Callers"
+	Diagnosis_PlanSplit_FullMethodName = "/kiloraft.v1.Diagnosis/PlanSplit"
 )
 
 // DiagnosisClient is the client API for Diagnosis service.
@@ -582,6 +583,9 @@ const (
 type DiagnosisClient interface {
 	// Callers returns the calls of clients, summed by node, caller, method and prefix.
 	Callers(ctx context.Context, in *CallersRequest, opts ...grpc.CallOption) (*CallersResponse, error)
+	// PlanSplit returns the keys for Admin.SplitShard that divide a prefix or a shard into parts of about equal bytes.
+	// It needs cluster version 15.
+	PlanSplit(ctx context.Context, in *PlanSplitRequest, opts ...grpc.CallOption) (*PlanSplitResponse, error)
 }
 
 type diagnosisClient struct {
@@ -602,6 +606,16 @@ func (c *diagnosisClient) Callers(ctx context.Context, in *CallersRequest, opts 
 	return out, nil
 }
 
+func (c *diagnosisClient) PlanSplit(ctx context.Context, in *PlanSplitRequest, opts ...grpc.CallOption) (*PlanSplitResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PlanSplitResponse)
+	err := c.cc.Invoke(ctx, Diagnosis_PlanSplit_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // DiagnosisServer is the server API for Diagnosis service.
 // All implementations must embed UnimplementedDiagnosisServer
 // for forward compatibility.
@@ -610,6 +624,9 @@ func (c *diagnosisClient) Callers(ctx context.Context, in *CallersRequest, opts 
 type DiagnosisServer interface {
 	// Callers returns the calls of clients, summed by node, caller, method and prefix.
 	Callers(context.Context, *CallersRequest) (*CallersResponse, error)
+	// PlanSplit returns the keys for Admin.SplitShard that divide a prefix or a shard into parts of about equal bytes.
+	// It needs cluster version 15.
+	PlanSplit(context.Context, *PlanSplitRequest) (*PlanSplitResponse, error)
 	mustEmbedUnimplementedDiagnosisServer()
 }
 
@@ -622,6 +639,9 @@ type UnimplementedDiagnosisServer struct{}
 
 func (UnimplementedDiagnosisServer) Callers(context.Context, *CallersRequest) (*CallersResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Callers not implemented")
+}
+func (UnimplementedDiagnosisServer) PlanSplit(context.Context, *PlanSplitRequest) (*PlanSplitResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method PlanSplit not implemented")
 }
 func (UnimplementedDiagnosisServer) mustEmbedUnimplementedDiagnosisServer() {}
 func (UnimplementedDiagnosisServer) testEmbeddedByValue()                   {}
@@ -662,6 +682,24 @@ func _Diagnosis_Callers_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Diagnosis_PlanSplit_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PlanSplitRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DiagnosisServer).PlanSplit(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Diagnosis_PlanSplit_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DiagnosisServer).PlanSplit(ctx, req.(*PlanSplitRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Diagnosis_ServiceDesc is the grpc.ServiceDesc for Diagnosis service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -672,6 +710,10 @@ var Diagnosis_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Callers",
 			Handler:    _Diagnosis_Callers_Handler,
+		},
+		{
+			MethodName: "PlanSplit",
+			Handler:    _Diagnosis_PlanSplit_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},
@@ -689,9 +731,11 @@ const (
 	Admin_DecommissionNode_FullMethodName    = "/kiloraft.v1.Admin/DecommissionNode"
 	Admin_CancelOperation_FullMethodName     = "/kiloraft.v1.Admin/CancelOperation"
 	Admin_ScatterShards_FullMethodName       = "/kiloraft.v1.Admin/ScatterShards"
+	Admin_ScatterPrefix_FullMethodName       = "/kiloraft.v1.Admin/ScatterPrefix"
 	Admin_CheckShard_FullMethodName          = "/kiloraft.v1.Admin/CheckShard"
 	Admin_SplitShard_FullMethodName          = "/kiloraft.v1.Admin/SplitShard"
 	Admin_MergeShards_FullMethodName         = "/kiloraft.v1.Admin/MergeShards"
+	Admin_MergePrefix_FullMethodName         = "/kiloraft.v1.Admin/MergePrefix"
 	Admin_UnsplitShards_FullMethodName       = "/kiloraft.v1.Admin/UnsplitShards"
 	Admin_AdvanceRevision_FullMethodName     = "/kiloraft.v1.Admin/AdvanceRevision"
 	Admin_FinalizeUpgrade_FullMethodName     = "/kiloraft.v1.Admin/FinalizeUpgrade"
@@ -744,6 +788,8 @@ type AdminClient interface {
 	// and balanced by size and load. It records an operation for each shard that changes, and
 	// returns at once.
 	ScatterShards(ctx context.Context, in *ScatterShardsRequest, opts ...grpc.CallOption) (*ScatterShardsResponse, error)
+	// ScatterPrefix is ScatterShards for the shards of a prefix, unless they are spread evenly. It may be repeated.
+	ScatterPrefix(ctx context.Context, in *PrefixRequest, opts ...grpc.CallOption) (*ScatterShardsResponse, error)
 	// CheckShard begins a consistency check of a shard, whose replicas compare their data. The called
 	// node must have the leader. ListShards shows the result of each replica.
 	CheckShard(ctx context.Context, in *CheckShardRequest, opts ...grpc.CallOption) (*CheckShardResponse, error)
@@ -752,6 +798,9 @@ type AdminClient interface {
 	SplitShard(ctx context.Context, in *SplitShardRequest, opts ...grpc.CallOption) (*SplitShardResponse, error)
 	// MergeShards records an operation that removes the border at a key, kept or not, and returns at once.
 	MergeShards(ctx context.Context, in *MergeShardsRequest, opts ...grpc.CallOption) (*MergeShardsResponse, error)
+	// MergePrefix records merges of pairs of a prefix's shards, and returns at once. Repeat it when they have ended,
+	// until it returns no operations.
+	MergePrefix(ctx context.Context, in *PrefixRequest, opts ...grpc.CallOption) (*MergePrefixResponse, error)
 	// UnsplitShards makes kept borders mergeable, and returns when all are. It may be repeated.
 	UnsplitShards(ctx context.Context, in *UnsplitShardsRequest, opts ...grpc.CallOption) (*UnsplitShardsResponse, error)
 	// AdvanceRevision makes the newest and the compacted revision at least the given one, and returns
@@ -903,6 +952,16 @@ func (c *adminClient) ScatterShards(ctx context.Context, in *ScatterShardsReques
 	return out, nil
 }
 
+func (c *adminClient) ScatterPrefix(ctx context.Context, in *PrefixRequest, opts ...grpc.CallOption) (*ScatterShardsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ScatterShardsResponse)
+	err := c.cc.Invoke(ctx, Admin_ScatterPrefix_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminClient) CheckShard(ctx context.Context, in *CheckShardRequest, opts ...grpc.CallOption) (*CheckShardResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(CheckShardResponse)
@@ -927,6 +986,16 @@ func (c *adminClient) MergeShards(ctx context.Context, in *MergeShardsRequest, o
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(MergeShardsResponse)
 	err := c.cc.Invoke(ctx, Admin_MergeShards_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) MergePrefix(ctx context.Context, in *PrefixRequest, opts ...grpc.CallOption) (*MergePrefixResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(MergePrefixResponse)
+	err := c.cc.Invoke(ctx, Admin_MergePrefix_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1145,6 +1214,8 @@ type AdminServer interface {
 	// and balanced by size and load. It records an operation for each shard that changes, and
 	// returns at once.
 	ScatterShards(context.Context, *ScatterShardsRequest) (*ScatterShardsResponse, error)
+	// ScatterPrefix is ScatterShards for the shards of a prefix, unless they are spread evenly. It may be repeated.
+	ScatterPrefix(context.Context, *PrefixRequest) (*ScatterShardsResponse, error)
 	// CheckShard begins a consistency check of a shard, whose replicas compare their data. The called
 	// node must have the leader. ListShards shows the result of each replica.
 	CheckShard(context.Context, *CheckShardRequest) (*CheckShardResponse, error)
@@ -1153,6 +1224,9 @@ type AdminServer interface {
 	SplitShard(context.Context, *SplitShardRequest) (*SplitShardResponse, error)
 	// MergeShards records an operation that removes the border at a key, kept or not, and returns at once.
 	MergeShards(context.Context, *MergeShardsRequest) (*MergeShardsResponse, error)
+	// MergePrefix records merges of pairs of a prefix's shards, and returns at once. Repeat it when they have ended,
+	// until it returns no operations.
+	MergePrefix(context.Context, *PrefixRequest) (*MergePrefixResponse, error)
 	// UnsplitShards makes kept borders mergeable, and returns when all are. It may be repeated.
 	UnsplitShards(context.Context, *UnsplitShardsRequest) (*UnsplitShardsResponse, error)
 	// AdvanceRevision makes the newest and the compacted revision at least the given one, and returns
@@ -1234,6 +1308,9 @@ func (UnimplementedAdminServer) CancelOperation(context.Context, *CancelOperatio
 func (UnimplementedAdminServer) ScatterShards(context.Context, *ScatterShardsRequest) (*ScatterShardsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ScatterShards not implemented")
 }
+func (UnimplementedAdminServer) ScatterPrefix(context.Context, *PrefixRequest) (*ScatterShardsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ScatterPrefix not implemented")
+}
 func (UnimplementedAdminServer) CheckShard(context.Context, *CheckShardRequest) (*CheckShardResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CheckShard not implemented")
 }
@@ -1242,6 +1319,9 @@ func (UnimplementedAdminServer) SplitShard(context.Context, *SplitShardRequest) 
 }
 func (UnimplementedAdminServer) MergeShards(context.Context, *MergeShardsRequest) (*MergeShardsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method MergeShards not implemented")
+}
+func (UnimplementedAdminServer) MergePrefix(context.Context, *PrefixRequest) (*MergePrefixResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method MergePrefix not implemented")
 }
 func (UnimplementedAdminServer) UnsplitShards(context.Context, *UnsplitShardsRequest) (*UnsplitShardsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method UnsplitShards not implemented")
@@ -1498,6 +1578,24 @@ func _Admin_ScatterShards_Handler(srv interface{}, ctx context.Context, dec func
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_ScatterPrefix_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PrefixRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).ScatterPrefix(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_ScatterPrefix_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).ScatterPrefix(ctx, req.(*PrefixRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Admin_CheckShard_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(CheckShardRequest)
 	if err := dec(in); err != nil {
@@ -1548,6 +1646,24 @@ func _Admin_MergeShards_Handler(srv interface{}, ctx context.Context, dec func(i
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AdminServer).MergeShards(ctx, req.(*MergeShardsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_MergePrefix_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PrefixRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).MergePrefix(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_MergePrefix_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).MergePrefix(ctx, req.(*PrefixRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1924,6 +2040,10 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Admin_ScatterShards_Handler,
 		},
 		{
+			MethodName: "ScatterPrefix",
+			Handler:    _Admin_ScatterPrefix_Handler,
+		},
+		{
 			MethodName: "CheckShard",
 			Handler:    _Admin_CheckShard_Handler,
 		},
@@ -1934,6 +2054,10 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "MergeShards",
 			Handler:    _Admin_MergeShards_Handler,
+		},
+		{
+			MethodName: "MergePrefix",
+			Handler:    _Admin_MergePrefix_Handler,
 		},
 		{
 			MethodName: "UnsplitShards",

@@ -1,8 +1,9 @@
 package usage
 
-// The encodings are of cluster version 7. Numbers are uvarints, and byte strings have their length in front.
+// The encodings are of cluster version 7, and ReadPieces is of version 15. Numbers are uvarints, and byte strings have
+// their length in front.
 //
-//	request        format(1) read(1) query
+//	request        format(1) read(1) query, and for ReadPieces pieceBytes
 //	query          prefix separator depth top
 //	outline        format(1), then for each piece: end keys bytes deviation
 //	page           format(1) node
@@ -28,17 +29,23 @@ const (
 	ReadOutline Read = 1 // pieces
 	ReadPage    Read = 2 // a tree, in which a large value may count some bytes too many, because it is not fetched
 	ReadExact   Read = 3 // a tree
+	ReadPieces  Read = 4 // pieces from a walk as that of ReadPage; see Piece.EndsBefore
 )
 
 // Request is the Value of a command of shard.KindUsage.
 type Request struct {
 	Read Read
 	Query
+	PieceBytes uint64 // of ReadPieces
 }
 
 // AppendRequest appends the encoding of q to b.
 func AppendRequest(b []byte, q Request) []byte {
-	return appendQuery(append(b, format, byte(q.Read)), q.Query)
+	b = appendQuery(append(b, format, byte(q.Read)), q.Query)
+	if q.Read == ReadPieces {
+		b = codec.AppendUvarints(b, q.PieceBytes)
+	}
+	return b
 }
 
 func appendQuery(b []byte, q Query) []byte {
@@ -51,8 +58,11 @@ func DecodeRequest(b []byte) (Request, error) {
 	r := codec.NewReader(b)
 	r.Format(format)
 	number := func() int { return int(min(r.Uvarint(), ListedMax+1)) }
-	q := Request{Read(r.Byte()), Query{Prefix: r.Bytes(), Separator: r.Bytes(), Depth: number(), Top: number()}}
-	if q.Read < ReadOutline || q.Read > ReadExact {
+	q := Request{Read: Read(r.Byte()), Query: Query{Prefix: r.Bytes(), Separator: r.Bytes(), Depth: number(), Top: number()}}
+	if q.Read == ReadPieces {
+		q.PieceBytes = r.Uvarint()
+	}
+	if q.Read < ReadOutline || q.Read > ReadPieces {
 		r.Fail("read %d", q.Read)
 	}
 	if err := q.Check(); err != nil {

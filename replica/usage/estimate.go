@@ -21,6 +21,15 @@ type Piece struct {
 	chosen bool
 }
 
+// EndsBefore reports whether a piece of ReadPieces ends before the next key of its walk. So a piece with keys starts at
+// the first one, and has either no more than pieceBytes or only that key.
+func (p *Piece) EndsBefore(key []byte, size int, pieceBytes uint64) bool {
+	if p.Keys == 0 {
+		return !bytes.Equal(key, p.Start)
+	}
+	return p.Bytes+uint64(size) > pieceBytes
+}
+
 func (p *Piece) variance() float64 { return float64(p.Deviation) * float64(p.Deviation) }
 
 // A prefix is small up to both of these.
@@ -92,6 +101,15 @@ func (e *Estimate) joinSmallPieces() {
 
 // Pieces returns the number of pieces that have keys.
 func (e *Estimate) Pieces() int { return len(e.pieces) }
+
+// Outline returns the pieces that have keys, in order.
+func (e *Estimate) Outline() []Piece {
+	outline := make([]Piece, len(e.pieces))
+	for i, p := range e.pieces {
+		outline[i] = *p
+	}
+	return outline
+}
 
 // Small reports whether all pieces are to be walked, with exact sizes.
 func (e *Estimate) Small() bool {

@@ -169,7 +169,7 @@ func TestFormats(t *testing.T) {
 	s, w := goldentest.NewSamples(t, "v7_usage", *update), sampleWalk()
 	q := w.Tree.query
 	for _, read := range []Read{ReadOutline, ReadPage, ReadExact} {
-		want := Request{read, q}
+		want := Request{Read: read, Query: q}
 		if got, err := DecodeRequest(s.Bytes(fmt.Sprint("request ", read), AppendRequest(nil, want))); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("decoded %+v, %v", got, err)
 		}
@@ -184,6 +184,16 @@ func TestFormats(t *testing.T) {
 	s.Check()
 }
 
+func TestFormatOfReadPieces(t *testing.T) {
+	s := goldentest.NewSamples(t, "v15_usage", *update)
+	want := Request{Read: ReadPieces, Query: query("p", 2, 5), PieceBytes: 300}
+	got, err := DecodeRequest(s.Bytes("request", AppendRequest(nil, want)))
+	if err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("decoded %+v, %v", got, err)
+	}
+	s.Check()
+}
+
 // A continuation comes from the caller, whose rights were checked for the query's prefix.
 func FuzzDecode(f *testing.F) {
 	w := sampleWalk()
@@ -191,7 +201,7 @@ func FuzzDecode(f *testing.F) {
 	f.Add(AppendContinuation(nil, w))
 	f.Add(AppendContinuation(nil, Walk{300, []byte("\x02other"), w.Tree}))
 	f.Add(AppendPage(nil, w.Tree))
-	f.Add(AppendRequest(nil, Request{ReadPage, q}))
+	f.Add(AppendRequest(nil, Request{Read: ReadPieces, Query: q, PieceBytes: 300}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		_, _ = DecodeRequest(b)
 		_, _ = DecodeOutline(b, q.Span())

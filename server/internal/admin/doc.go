@@ -12,6 +12,9 @@
 // A request that passes is recorded for placement to execute (operations.go, scatter.go, merge.go), or is sent to the shard's leader
 // (split.go, borders.go, transfer_leader.go).
 //
+// The calls for a prefix wait for a view in which its shards are seamless (span_view.go). plan_split.go only reads: it
+// finds the keys for a split with the requests of Usage. merge_prefix.go and scatter_prefix.go record many operations.
+//
 // The calls for backups and restores need no view. They keep the meta shard's records (backup.go, restore.go), export and import what
 // has no revisions (leases.go, policy.go), and take all shards through the phases of a restore (restore_phases.go).
 //

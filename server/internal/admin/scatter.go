@@ -5,8 +5,9 @@ import (
 	"context"
 	"math/rand/v2"
 	"slices"
-	"sync"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
@@ -16,8 +17,8 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// scatterConcurrency bounds the operations that are recorded at the same time.
-const scatterConcurrency = 16
+// operationsAtOnce bounds the operations that are recorded at the same time.
+const operationsAtOnce = 16
 
 // ScatterShards chooses random nodes for shards and records an operation for each that moves.
 func (s *Service) ScatterShards(ctx context.Context, q *pb.ScatterShardsRequest) (*pb.ScatterShardsResponse, error) {
@@ -29,13 +30,7 @@ func (s *Service) ScatterShards(ctx context.Context, q *pb.ScatterShardsRequest)
 	if err != nil {
 		return nil, err
 	}
-	if q.DryRun {
-		for _, spot := range spots {
-			r.Operations = append(r.Operations, shardOperation(&catalog.Operation{Shard: spot.Shard, Nodes: spot.Nodes}, nil))
-		}
-		return r, nil
-	}
-	s.beginScatter(ctx, spots, r)
+	s.beginScatter(ctx, spots, q.DryRun, r)
 	if q.Shard != 0 && len(r.Refused) > 0 {
 		return nil, invalidf("shard", "%s", r.Refused[0].Text)
 	}
@@ -46,20 +41,10 @@ func (s *Service) ScatterShards(ctx context.Context, q *pb.ScatterShardsRequest)
 // id 0: all user shards. intN returns random numbers, like rand.IntN.
 func (v *clusterView) scatter(id uint64, intN func(int) int) (*pb.ScatterShardsResponse, []placement.ScatterTarget, error) {
 	whole := v.placementView()
-	p := placement.NewPlan(whole, v.limits())
-	r := &pb.ScatterShardsResponse{}
-	byID := map[shard.ID]*placement.Shard{}
-	var chosen []*placement.Shard
-	for _, sh := range whole.Shards {
-		if uint64(sh.Descriptor.ID) != id && (id != 0 || sh.Descriptor.ID == shard.MetaID) {
-			continue
-		}
-		chosen = append(chosen, sh)
-		byID[sh.Descriptor.ID] = sh
-		if why := p.ScatterRefusal(sh); why != "" {
-			r.Refused = append(r.Refused, &pb.PlacementNote{Id: uint64(sh.Descriptor.ID), Text: why})
-		}
-	}
+	chosen := slices.DeleteFunc(slices.Clone(whole.Shards), func(sh *placement.Shard) bool {
+		return uint64(sh.Descriptor.ID) != id && (id != 0 || sh.Descriptor.ID == shard.MetaID)
+	})
+	r, spots := scatterShards(placement.NewPlan(whole, v.limits()), chosen, intN)
 	switch {
 	case len(chosen) == 0 && id != 0:
 		if _, err := v.shard(id); err != nil {
@@ -69,8 +54,23 @@ func (v *clusterView) scatter(id uint64, intN func(int) int) (*pb.ScatterShardsR
 	case len(r.Refused) > 0 && id != 0:
 		return nil, nil, invalidf("shard", "%d cannot be scattered now: %s", id, r.Refused[0].Text)
 	}
-	spots := p.Scatter(chosen, intN)
-	return r, slices.DeleteFunc(spots, func(spot placement.ScatterTarget) bool { return spot.IsMet(byID[spot.Shard]) }), nil
+	return r, spots, nil
+}
+
+// scatterShards is scatter for some shards of a plan.
+func scatterShards(
+	p *placement.Plan, shards []*placement.Shard, intN func(int) int,
+) (*pb.ScatterShardsResponse, []placement.ScatterTarget) {
+	r := &pb.ScatterShardsResponse{}
+	byID := map[shard.ID]*placement.Shard{}
+	for _, sh := range shards {
+		byID[sh.Descriptor.ID] = sh
+		if why := p.ScatterRefusal(sh); why != "" {
+			r.Refused = append(r.Refused, &pb.PlacementNote{Id: uint64(sh.Descriptor.ID), Text: why})
+		}
+	}
+	isMet := func(spot placement.ScatterTarget) bool { return spot.IsMet(byID[spot.Shard]) }
+	return r, slices.DeleteFunc(p.Scatter(shards, intN), isMet)
 }
 
 // placementView converts the view to the input of placement. It leaves out shards whose
@@ -136,28 +136,45 @@ func (v *clusterView) limits() placement.Limits {
 	return l.WithReplicas(v.replicasSetting())
 }
 
-// beginScatter records the operations, scatterConcurrency at a time.
-func (s *Service) beginScatter(ctx context.Context, spots []placement.ScatterTarget, r *pb.ScatterShardsResponse) {
-	var mu sync.Mutex
-	var under sync.WaitGroup
-	places := make(chan struct{}, scatterConcurrency)
-	for _, spot := range spots {
-		places <- struct{}{}
-		under.Go(func() {
-			defer func() { <-places }()
-			op, err := await.MetaWrite(ctx, func(done func(catalog.Operation, error)) {
-				s.cfg.Catalog.BeginOperation(catalog.Operation{Shard: spot.Shard, Nodes: spot.Nodes, Began: s.cfg.UnixNow()}, done)
-			})
-			mu.Lock()
-			defer mu.Unlock()
-			if err != nil {
-				r.Refused = append(r.Refused, &pb.PlacementNote{Id: uint64(spot.Shard), Text: err.Error()})
-				return
-			}
-			r.Operations = append(r.Operations, shardOperation(&op, nil))
+// beginScatter adds the operations to r. Unless dryRun is set, it records them.
+func (s *Service) beginScatter(
+	ctx context.Context, spots []placement.ScatterTarget, dryRun bool, r *pb.ScatterShardsResponse,
+) {
+	records := make([]catalog.Operation, len(spots))
+	for i, spot := range spots {
+		records[i] = catalog.Operation{Shard: spot.Shard, Nodes: spot.Nodes}
+		r.Operations = append(r.Operations, shardOperation(&records[i], nil))
+	}
+	if dryRun {
+		return
+	}
+	begun, refused := s.beginOperations(ctx, records)
+	r.Operations, r.Refused = begun, append(r.Refused, refused...)
+	slices.SortFunc(r.Refused, func(a, b *pb.PlacementNote) int { return cmp.Compare(a.Id, b.Id) })
+}
+
+// beginOperations records operations, operationsAtOnce at a time. Both results keep their order.
+func (s *Service) beginOperations(
+	ctx context.Context, records []catalog.Operation,
+) (begun []*pb.Operation, refused []*pb.PlacementNote) {
+	var group errgroup.Group
+	group.SetLimit(operationsAtOnce)
+	recorded, failures := make([]catalog.Operation, len(records)), make([]error, len(records))
+	for i, op := range records {
+		op.Began = s.cfg.UnixNow()
+		group.Go(func() error {
+			begin := func(done func(catalog.Operation, error)) { s.cfg.Catalog.BeginOperation(op, done) }
+			recorded[i], failures[i] = await.MetaWrite(ctx, begin)
+			return nil
 		})
 	}
-	under.Wait()
-	slices.SortFunc(r.Operations, func(a, b *pb.Operation) int { return cmp.Compare(a.Shard, b.Shard) })
-	slices.SortFunc(r.Refused, func(a, b *pb.PlacementNote) int { return cmp.Compare(a.Id, b.Id) })
+	_ = group.Wait() // the errors are in failures
+	for i, err := range failures {
+		if err != nil {
+			refused = append(refused, &pb.PlacementNote{Id: uint64(records[i].Shard), Text: err.Error()})
+		} else {
+			begun = append(begun, shardOperation(&recorded[i], nil))
+		}
+	}
+	return begun, refused
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// usageCallsMax bounds the calls of Usage that a node works on. Others wait.
+// usageCallsMax bounds the calls of Usage and PlanSplit that a node works on. Others wait.
 const usageCallsMax = 4
 
 // Usage returns the keys and bytes of a prefix. Package usage explains how.
@@ -28,15 +28,24 @@ func (s *Service) Usage(ctx context.Context, q *pb.UsageRequest) (*pb.UsageRespo
 	}
 	limited, cancel := beforeDeadline(ctx)
 	defer cancel()
+	r, release, err := s.newUsageReader(limited, query)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	return r.answer(ctx, q)
+}
+
+// newUsageReader waits until the node has room for another reader. ctx has the deadline of its requests.
+func (s *Service) newUsageReader(ctx context.Context, query usage.Query) (_ *usageReader, release func(), _ error) {
 	select {
 	case s.usageCalls <- struct{}{}:
-		defer func() { <-s.usageCalls }()
-	case <-limited.Done():
-		return nil, shard.ErrBusy
+	case <-ctx.Done():
+		return nil, nil, shard.ErrBusy
 	}
 	r := &usageReader{router: s.cfg.Router, query: query}
-	r.deadline, _ = limited.Deadline()
-	return r.answer(ctx, q)
+	r.deadline, _ = ctx.Deadline()
+	return r, func() { <-s.usageCalls }, nil
 }
 
 func toUsageQuery(q *pb.UsageRequest) (usage.Query, error) {
@@ -112,7 +121,7 @@ const (
 
 func (r *usageReader) estimate(ctx context.Context) (*pb.UsageResponse, error) {
 	e := usage.NewEstimate(r.query)
-	if err := r.readOutline(ctx, e); err != nil {
+	if err := r.readOutline(ctx, r.query.Span(), e); err != nil {
 		return nil, err
 	}
 	refining, cancel := context.WithDeadline(ctx, r.timeLimit(usageRefineTime))

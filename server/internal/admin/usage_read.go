@@ -18,7 +18,8 @@ const (
 	usageWalksMax    = 8
 )
 
-// usageReader sends the requests of one call of Usage. They read at one revision, so splits, merges and moves change nothing.
+// usageReader sends the requests of one call of Usage or PlanSplit.
+// They read at one revision, so splits, merges and moves change nothing.
 type usageReader struct {
 	router   Router
 	query    usage.Query
@@ -44,14 +45,15 @@ func (r *usageReader) chooseRevision(ctx context.Context) error {
 	return err
 }
 
-func (r *usageReader) read(ctx context.Context, span shard.Span, read usage.Read) (shard.Result, error) {
+func (r *usageReader) read(ctx context.Context, span shard.Span, q usage.Request) (shard.Result, error) {
+	q.Query = r.query
 	return r.do(ctx, shard.Command{Kind: shard.KindUsage, Start: span.Start, End: span.End, Revision: r.revision,
-		Value: usage.AppendRequest(nil, usage.Request{Read: read, Query: r.query})})
+		Value: usage.AppendRequest(nil, q)})
 }
 
 // readPage adds the first page of a span to a tree. resume is the start of the next one, or nil.
 func (r *usageReader) readPage(ctx context.Context, span shard.Span, read usage.Read, t *usage.Tree) (resume []byte, err error) {
-	res, err := r.read(ctx, span, read)
+	res, err := r.read(ctx, span, usage.Request{Read: read})
 	if err != nil {
 		return nil, err
 	}
@@ -84,9 +86,8 @@ func (r *usageReader) walkPieces(ctx context.Context, pieces []*usage.Piece, rea
 	return group.Wait()
 }
 
-// readOutline adds the pieces of the whole prefix to an estimate. Many shards are asked at the same time.
-func (r *usageReader) readOutline(ctx context.Context, e *usage.Estimate) error {
-	whole := r.query.Span()
+// readOutline adds the pieces of a span to an estimate. Many shards are asked at the same time.
+func (r *usageReader) readOutline(ctx context.Context, whole shard.Span, e *usage.Estimate) error {
 	spans, err := await.Result(ctx, func(done func([]shard.Span, error)) {
 		r.router.Locate([]shard.KeyRange{{Start: whole.Start, End: whole.End}}, r.timeout(), done)
 	})
@@ -94,19 +95,14 @@ func (r *usageReader) readOutline(ctx context.Context, e *usage.Estimate) error 
 		return err
 	}
 	// The shards may be out of date. They only divide the work: each span begins where the one before has ended.
-	start := whole.Start
+	start, spans := whole.Start, slices.Clone(spans)
+	for i, s := range spans {
+		spans[i] = shard.Span{Start: start, End: shard.MinKey(s.End, whole.End)}
+		start = spans[i].End
+	}
 	for chunk := range slices.Chunk(spans, usageOutlinesMax) {
-		group, ctx := errgroup.WithContext(ctx)
-		outlines := make([][]usage.Piece, len(chunk))
-		for i, s := range chunk {
-			span := shard.Span{Start: start, End: shard.MinKey(s.End, whole.End)}
-			start = span.End
-			group.Go(func() (err error) {
-				outlines[i], err = r.outlineOf(ctx, span)
-				return err
-			})
-		}
-		if err := group.Wait(); err != nil {
+		outlines, err := r.readPieces(ctx, chunk, usage.Request{Read: usage.ReadOutline}, usageOutlinesMax)
+		if err != nil {
 			return err
 		}
 		for _, p := range slices.Concat(outlines...) {
@@ -116,9 +112,27 @@ func (r *usageReader) readOutline(ctx context.Context, e *usage.Estimate) error 
 	return nil
 }
 
-func (r *usageReader) outlineOf(ctx context.Context, span shard.Span) (pieces []usage.Piece, err error) {
+// readPieces returns the pieces of each span. It reads atOnce spans at the same time.
+func (r *usageReader) readPieces(
+	ctx context.Context, spans []shard.Span, q usage.Request, atOnce int,
+) ([][]usage.Piece, error) {
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(atOnce)
+	pieces := make([][]usage.Piece, len(spans))
+	for i, span := range spans {
+		group.Go(func() (err error) {
+			if err = ctx.Err(); err == nil {
+				pieces[i], err = r.piecesOf(ctx, span, q)
+			}
+			return err
+		})
+	}
+	return pieces, group.Wait()
+}
+
+func (r *usageReader) piecesOf(ctx context.Context, span shard.Span, q usage.Request) (pieces []usage.Piece, _ error) {
 	for span.Start != nil {
-		res, err := r.read(ctx, span, usage.ReadOutline)
+		res, err := r.read(ctx, span, q)
 		if err != nil {
 			return nil, err
 		}

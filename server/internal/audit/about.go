@@ -37,7 +37,7 @@ type about struct {
 	Revision   uint64 `json:"revision,omitempty"`
 	Setting    string `json:"setting,omitempty"`
 	SetTo      string `json:"set_to,omitempty"`
-	Prefix     string `json:"prefix,omitempty"`   // of a limit
+	Prefix     string `json:"prefix,omitempty"`   // of a limit, a merge or a scatter
 	Limits     int    `json:"limits,omitempty"`   // that a restore has imported
 	Location   string `json:"location,omitempty"` // of a backup
 	Source     string `json:"source,omitempty"`   // of a restore
@@ -181,6 +181,8 @@ func (a *about) takeCluster(request any) {
 		a.takeBorders(q.Keys)
 	case *pb.UnsplitShardsRequest:
 		a.takeBorders(q.Keys)
+	case *pb.PrefixRequest:
+		a.Prefix = text(q.Prefix)
 	case *pb.MergeShardsRequest:
 		a.Key = text(q.Key)
 	case *etcdpb.CompactionRequest:

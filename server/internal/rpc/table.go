@@ -38,7 +38,8 @@ var Table = map[string]Rule{
 	pb.Cluster_Usage_FullMethodName:      Clients | AnyUser | WhileFounding,
 	pb.Cluster_HeatMap_FullMethodName:    Clients | RootUser | WhileFounding,
 
-	pb.Diagnosis_Callers_FullMethodName: Clients | RootUser | WhileFounding,
+	pb.Diagnosis_PlanSplit_FullMethodName: Clients | RootUser,
+	pb.Diagnosis_Callers_FullMethodName:   Clients | RootUser | WhileFounding,
 
 	healthpb.Health_Check_FullMethodName: Clients | NoIdentity | WithoutCluster,
 	healthpb.Health_List_FullMethodName:  Clients | NoIdentity | WithoutCluster,
@@ -56,6 +57,8 @@ var Table = map[string]Rule{
 	pb.Admin_CheckShard_FullMethodName:       Admins,
 	pb.Admin_SplitShard_FullMethodName:       Admins,
 	pb.Admin_MergeShards_FullMethodName:      Admins,
+	pb.Admin_MergePrefix_FullMethodName:      Admins,
+	pb.Admin_ScatterPrefix_FullMethodName:    Admins,
 	pb.Admin_UnsplitShards_FullMethodName:    Admins,
 	pb.Admin_AdvanceRevision_FullMethodName:  Admins,
 	pb.Admin_ScatterShards_FullMethodName:    Admins,

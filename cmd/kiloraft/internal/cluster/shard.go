@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -128,27 +129,41 @@ func addShardSelector(cmd *cobra.Command) *shardSelector {
 	return s
 }
 
+// isSet reports whether the command line selects a shard.
+func (s *shardSelector) isSet(args []string) bool {
+	return len(args) > 0 || s.cmd.Flags().Changed("key")
+}
+
+// parse returns either the ID or the key. It is an error to select no shard.
+func (s *shardSelector) parse(args []string) (id uint64, key []byte, err error) {
+	switch byKey := s.cmd.Flags().Changed("key"); {
+	case byKey && len(args) > 0:
+		err = cli.Usagef("pass ID or --key, not both")
+	case byKey:
+		key, err = parseKeyOfShard(s.key)
+	case len(args) == 0:
+		err = cli.Usagef("ID or --key is missing")
+	default:
+		id, err = cli.ParseID(args[0], "a shard", "shard list")
+	}
+	return id, key, err
+}
+
 // find returns the selected shard. It is an error to select none.
 func (s *shardSelector) find(ctx context.Context, c *connection.Conn, args []string) (*kiloraftpb.ShardInfo, error) {
-	byKey := s.cmd.Flags().Changed("key")
+	id, _, err := s.parse(args)
 	switch {
-	case byKey && len(args) > 0:
-		return nil, cli.Usagef("pass ID or --key, not both")
-	case byKey:
-		return FindShardByKey(ctx, c, s.key)
-	case len(args) == 0:
-		return nil, cli.Usagef("ID or --key is missing")
-	}
-	id, err := cli.ParseID(args[0], "a shard", "shard list")
-	if err != nil {
+	case err != nil:
 		return nil, err
+	case id == 0:
+		return FindShardByKey(ctx, c, s.key)
 	}
 	return FindShard(ctx, c, &kiloraftpb.ListShardsRequest{Id: id}, fmt.Sprintf("there is no shard %d", id))
 }
 
 // findID returns the ID of the selected shard, or 0 if none is selected.
 func (s *shardSelector) findID(ctx context.Context, c *connection.Conn, args []string) (uint64, error) {
-	if len(args) == 0 && !s.cmd.Flags().Changed("key") {
+	if !s.isSet(args) {
 		return 0, nil
 	}
 	info, err := s.find(ctx, c, args)
@@ -157,14 +172,18 @@ func (s *shardSelector) findID(ctx context.Context, c *connection.Conn, args []s
 
 // FindShardByKey returns the shard that contains a key, which is written as in the command line.
 func FindShardByKey(ctx context.Context, c *connection.Conn, text string) (*kiloraftpb.ShardInfo, error) {
-	key, err := cli.ParseKey(text)
+	key, err := parseKeyOfShard(text)
 	if err != nil {
 		return nil, err
 	}
-	if len(key) == 0 {
+	return FindShard(ctx, c, &kiloraftpb.ListShardsRequest{Key: key}, fmt.Sprintf("no shard is known to hold key \"%s\"; try again", shard.FormatUserKey(key)))
+}
+
+func parseKeyOfShard(text string) ([]byte, error) {
+	if text == "" {
 		return nil, cli.Usagef("KEY is empty: a key has at least 1 byte")
 	}
-	return FindShard(ctx, c, &kiloraftpb.ListShardsRequest{Key: key}, fmt.Sprintf("no shard is known to hold key \"%s\"; try again", shard.FormatUserKey(key)))
+	return cli.ParseKey(text)
 }
 
 // FindShard returns the first shard that a request selects, or an error with the text notFound.
@@ -180,23 +199,46 @@ func FindShard(ctx context.Context, c *connection.Conn, request *kiloraftpb.List
 }
 
 func shardListCommand(cc *cli.Context) *cobra.Command {
-	return &cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "list",
-		Short: "List all shards with their key ranges, leaders and replicas",
-		Long: "List all shards with their key ranges, leaders and replicas. The KEPT column marks shards that " +
+		Short: "List shards with their key ranges, leaders and replicas",
+		Long: "List shards with their key ranges, leaders and replicas. The KEPT column marks shards that " +
 			"start at a kept boundary. Placement never merges shards across such a boundary.",
 		Example: `  kiloraft shard list
-  kiloraft shard list -o json`,
+  kiloraft shard list --prefix user/ --node 1 -o json`,
 		Args: cli.NoArguments,
-		RunE: cc.RunOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
-			response, err := c.ListShards(ctx, &kiloraftpb.ListShardsRequest{})
-			if err != nil {
-				return err
-			}
-			records := output.ConvertAll(response.GetShards(), NewShardRecord)
-			return cc.Print(records, func(w io.Writer) error { return writeShardTable(w, records) })
-		}),
 	}
+	prefix := cmd.Flags().String("prefix", "", "list only the shards that can contain keys with prefix `P`")
+	node := cmd.Flags().Uint64("node", 0, "list only the shards that have a replica on the node with this `ID`")
+	cmd.RunE = cc.RunOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) (err error) {
+		request := &kiloraftpb.ListShardsRequest{Node: *node}
+		if request.Prefix, err = cli.ParseKey(*prefix); err != nil {
+			return err
+		}
+		if cmd.Flags().Changed("node") && *node == 0 {
+			return cli.Usagef("--node: 0 is not a node ID; run `kiloraft node list` to see the IDs")
+		}
+		response, err := c.ListShards(ctx, request)
+		if err == nil && *node != 0 && len(response.GetShards()) == 0 {
+			err = checkNodeExists(ctx, c, *node)
+		}
+		if err != nil {
+			return err
+		}
+		records := output.ConvertAll(response.GetShards(), NewShardRecord)
+		return cc.Print(records, func(w io.Writer) error { return writeShardTable(w, records) })
+	})
+	return cmd
+}
+
+// checkNodeExists keeps a mistyped ID from looking like a node without replicas.
+func checkNodeExists(ctx context.Context, c *connection.Conn, id uint64) error {
+	response, err := c.ListNodes(ctx)
+	isIt := func(n *kiloraftpb.NodeInfo) bool { return n.GetId() == id }
+	if err == nil && !slices.ContainsFunc(response.GetNodes(), isIt) {
+		return fmt.Errorf("there is no node %d; run `kiloraft node list` to see the IDs", id)
+	}
+	return err
 }
 
 // replicaDetail is what a replica reports about itself, as JSON.

@@ -18,11 +18,13 @@ import (
 
 func shardMergeCommand(cc *cli.Context) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "merge --at KEY",
-		Short: "Merge two adjacent shards",
+		Use:   "merge (--at KEY | --prefix P)",
+		Short: "Merge two adjacent shards, or the shards of a prefix",
 		Long: "Merge the two shards that meet at a key, even if the boundary was created manually. The shard that " +
 			"ends at the key absorbs the shard that starts there. If the shards are on different nodes, the " +
 			"smaller shard is moved first.\n\n" +
+			"With --prefix, all boundaries within the prefix are removed, as far as the setting split.size allows. " +
+			"Those at its ends stay.\n\n" +
 			"Reads and writes continue during the merge, although requests to the absorbed shard pause briefly. If " +
 			"the merge fails, both shards are left unchanged." + waitHelp,
 		Example: `  kiloraft shard merge --at @ --dry-run
@@ -32,15 +34,23 @@ func shardMergeCommand(cc *cli.Context) *cobra.Command {
 	at := cmd.Flags().StringArray("at", nil,
 		"start `KEY` of the shard to absorb, as shown by \"shard list\" (use -o json there to see long keys in "+
 			"full)")
+	parsePrefix := addPrefixFlag(cmd, "merge the shards that can contain keys with prefix `P`",
+		"To let placement merge all shards, run `kiloraft shard unsplit --all`")
 	dryRun := cli.AddDryRunFlag(cmd)
 	cmd.RunE = cc.WaitOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
-		switch {
+		switch prefix, err := parsePrefix(); {
+		case err != nil:
+			return err
+		case prefix != nil && len(*at) > 0:
+			return cli.Usagef("pass --at or --prefix, not both")
+		case prefix != nil:
+			return mergePrefix(ctx, cc, c, prefix, *dryRun)
 		case len(*at) == 0:
 			return cli.Usagef("--at is missing: pass the boundary to remove, " +
-				"a key from the START column of `kiloraft shard list`")
+				"a key from the START column of `kiloraft shard list`; there is also --prefix")
 		case len(*at) > 1:
 			return cli.Usagef("--at was passed %d times, but a merge removes only one boundary; "+
-				"run the command once for each", len(*at))
+				"run the command once for each, or pass --prefix", len(*at))
 		}
 		key, err := cli.ParseKey((*at)[0])
 		if err != nil {

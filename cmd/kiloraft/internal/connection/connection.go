@@ -145,6 +145,14 @@ func (c *Conn) Callers(ctx context.Context, request *kiloraftpb.CallersRequest) 
 	})
 }
 
+// PlanSplit returns the keys that divide a prefix or a shard evenly.
+func (c *Conn) PlanSplit(ctx context.Context, q *kiloraftpb.PlanSplitRequest) (*kiloraftpb.PlanSplitResponse, error) {
+	call := func(ctx context.Context, conn *grpc.ClientConn) (*kiloraftpb.PlanSplitResponse, error) {
+		return kiloraftpb.NewDiagnosisClient(conn).PlanSplit(ctx, q)
+	}
+	return CallAnyEndpoint(ctx, c, call)
+}
+
 // ListNodes returns all nodes.
 func (c *Conn) ListNodes(ctx context.Context) (*kiloraftpb.ListNodesResponse, error) {
 	return CallCluster(ctx, c, kiloraftpb.ClusterClient.ListNodes, &kiloraftpb.ListNodesRequest{})

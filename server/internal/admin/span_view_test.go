@@ -1,0 +1,120 @@
+package admin
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/placement"
+	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// newRowView returns a view of six nodes, with a shard of 10 bytes for each list of voters. Shard 2 starts at "p0",
+// shard 3 at "p1", and so on. The last one lies behind the prefix "p".
+func newRowView(unreachable []uint64, voters ...[]uint64) *clusterView {
+	v := newView(6, nil, unreachable, 1)
+	v.reports[1].Replicas, v.directory = nil, nil
+	start := func(i int) []byte { return shard.UserKey(fmt.Append(nil, "p", i)) }
+	for i, nodes := range append(voters, []uint64{1, 2, 3}) {
+		leader := newView(6, nil, nil, nodes...).reports[nodes[0]].Replicas[0]
+		d := leader.Descriptor_
+		leader.Shard, d.Id, leader.Bytes = uint64(2+i), uint64(2+i), 10
+		switch {
+		case i == len(voters):
+			d.Start = shard.UserKey([]byte("q"))
+		case i == len(voters)-1:
+			d.Start, d.End = start(i), shard.UserKey([]byte("q"))
+		case i == 0:
+			d.End = start(1)
+		default:
+			d.Start, d.End = start(i), start(i+1)
+		}
+		v.reports[nodes[0]].Replicas = append(v.reports[nodes[0]].Replicas, leader)
+	}
+	return v
+}
+
+func viewOfP(t *testing.T, v *clusterView, running ...catalog.Operation) *prefixView {
+	t.Helper()
+	span, _ := prefixSpan([]byte("p"))
+	p, err := v.newPrefixView(span, running)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return p
+}
+
+func TestAPrefixWithAGapIsRefused(t *testing.T) {
+	v := newRowView(nil, slices.Repeat([][]uint64{{1, 2, 3}}, 3)...)
+	v.reports[1].Replicas = slices.Delete(v.reports[1].Replicas, 1, 2)
+	span, _ := prefixSpan([]byte("p"))
+	if _, err := v.newPrefixView(span, nil); err == nil {
+		t.Error("no error")
+	}
+}
+
+func TestPlanMerges(t *testing.T) {
+	row := slices.Repeat([][]uint64{{1, 2, 3}}, 5)
+	move := catalog.Operation{ID: 7, Shard: 6, Target: 4, State: catalog.OperationRunning}
+	for _, c := range []struct {
+		p         *prefixView
+		splitSize uint64
+		want      string
+	}{
+		{viewOfP(t, newRowView(nil, row...)), 0, "merges [2+3 4+5], removable [p1 p2 p3 p4], staying []"},
+		{viewOfP(t, newRowView(nil, row...)), 30, "merges [2+3 5+6], removable [p1 p2 p4], staying [p3:false]"},
+		{viewOfP(t, newRowView(nil, row...), move), 0, "merges [2+3 4+5], removable [p1 p2 p3], staying [p4:true]"},
+		{viewOfP(t, newRowView([]uint64{3}, row[:2]...)), 0, "merges [], removable [], staying [p1:true]"},
+	} {
+		r, merges := c.p.planMerges(placement.MergePolicy{SplitSize: c.splitSize}, nil)
+		var pairs, staying []string
+		for _, op := range merges {
+			pairs = append(pairs, fmt.Sprintf("%d+%d", op.Merge.Left, op.Shard))
+		}
+		for _, b := range r.Staying {
+			staying = append(staying, fmt.Sprintf("%s:%v", b.Key, b.Blocked))
+		}
+		if got := fmt.Sprintf("merges %s, removable %s, staying %s", pairs, r.Removable, staying); got != c.want {
+			t.Errorf("%s, want %s", got, c.want)
+		}
+	}
+}
+
+func TestAPrefixIsScatteredOnce(t *testing.T) {
+	for seed := range uint64(20) {
+		intN := rand.New(rand.NewPCG(seed, 0)).IntN
+		row := slices.Repeat([][]uint64{{1, 2, 3}}, 9)
+		_, targets := viewOfP(t, newRowView(nil, row...)).planScatter(intN)
+		if len(targets) < 5 {
+			t.Fatalf("seed %d: only %v move", seed, targets)
+		}
+		for _, target := range targets {
+			var nodes []uint64
+			for _, n := range target.Nodes {
+				nodes = append(nodes, uint64(n))
+			}
+			row[target.Shard-2] = nodes // panics for the shard behind the prefix
+		}
+		var r *pb.ScatterShardsResponse
+		if r, targets = viewOfP(t, newRowView(nil, row...)).planScatter(intN); len(targets)+len(r.Refused) > 0 {
+			t.Errorf("seed %d: %v is scattered again: %v, %v", seed, row, targets, r)
+		}
+	}
+}
+
+func TestOnlyASplitAtOneKeyLeavesHalves(t *testing.T) {
+	for ids, want := range map[[3]uint64]bool{{7, 9, 8}: true, {7, 8, 9}: false, {9, 8, 7}: false} {
+		v := newRowView(nil, slices.Repeat([][]uint64{{1, 2, 3}}, 2)...)
+		for i, r := range v.reports[1].Replicas {
+			r.Shard, r.Descriptor_.Id, r.Descriptor_.Epoch.Version = ids[i], ids[i], uint64(5-i/2)
+		}
+		for _, sh := range v.shards()[:2] {
+			if left, _ := v.halvesOfLastSplit(sh); (left != nil) != want {
+				t.Errorf("shard %d of %v is a half: %v", sh.Descriptor_.Id, ids, !want)
+			}
+		}
+	}
+}
