@@ -73,8 +73,9 @@
 // marks each figure that is clearly worse than another store's (condition_figures.go). It has one round.
 //
 // The part `transactions`, not a default one, runs the same three stores side by side, with 0 and 2 ms between their
-// members. They take turns at each load of load/shapes.go, in a closed loop. It marks each figure that is clearly worse
-// than another store's (transactions_table.go).
+// members. They take turns at each load of load/shapes.go, in a closed loop. The loads of load/go_shapes.go compare
+// Kiloraft's Go client with etcd's. The part marks each figure that is clearly worse than another store's
+// (transactions_table.go).
 //
 // These parts measure etcd beside a Kiloraft as `kiloraft init` creates it. The last four are not among the default
 // ones, and the last three have one round:

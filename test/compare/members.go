@@ -42,9 +42,12 @@ func (c *config) startMembers(ctx context.Context, cluster *cluster, timeout tim
 		}
 	}
 	cluster.etcdOnly = true
-	cluster.Binary, cluster.Flags = c.kiloraft, []string{"--certs-dir=" + filepath.Join(cluster.store(0), "member")}
+	cluster.Binary, cluster.Flags = c.kiloraft, []string{"--certs-dir=" + cluster.memberCertsDir()}
 	return cluster.waitUntil(ctx, timeout, func(ctx context.Context) bool { return membersAreReady(ctx, cluster) })
 }
+
+// memberCertsDir returns the directory with which Kiloraft's commands and clients connect to the peer addresses.
+func (c *cluster) memberCertsDir() string { return filepath.Join(c.store(0), "member") }
 
 func membersAreReady(ctx context.Context, cluster *cluster) bool {
 	var s status

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/kiloraft/kiloraft/bench"
@@ -32,7 +33,7 @@ func (c *config) addTransactionsFlags(f *flags) {
 	f.numbers(&o.shards, "transactions-shards", "1,24", 1, load.Buckets,
 		"the part transactions has its keys in these `NUMBERS` of shards")
 	f.numbers(&o.clients, "transactions-clients", "1,8,32", 1, 1000,
-		"the part transactions has these `NUMBERS` of clients")
+		"the part transactions has these `NUMBERS` of clients, except in the loads go-*")
 	f.numbers(&o.members, "transactions-members", "3,5", clusterNodes, 7,
 		"the part transactions has these `NUMBERS` of members; all but the first get only the last round trip, "+
 			"the first number of shards and the middle number of clients")
@@ -68,6 +69,20 @@ func (o *transactionsConfig) plans() (list []transactionsPlan) {
 	return list
 }
 
+// clientsOf returns the numbers of clients with which a load runs.
+func (p *transactionsPlan) clientsOf(shape string) []int {
+	if n := load.GoClients(shape); n > 0 {
+		return []int{n}
+	}
+	return p.clients
+}
+
+// runsShape reports whether a store gets a load. The Go client is that of the current build, and other binaries may
+// lack what it uses.
+func runsShape(s system, shape string) bool {
+	return load.GoClients(shape) == 0 || !isOtherBinary(s.name)
+}
+
 func (o *transactionsConfig) warmup() time.Duration { return min(time.Second, o.duration/5) }
 
 // transactionsSystems returns etcd, and each Kiloraft with each number of shards.
@@ -89,8 +104,15 @@ func (c *config) transactionsTime() (total time.Duration) {
 	const start, connectAndCheck = 3 * time.Second, 150 * time.Millisecond
 	o := &c.transactions
 	for _, p := range o.plans() {
-		loads := times(len(o.shapes)*len(p.clients)*c.rounds, connectAndCheck+o.warmup()+o.duration)
-		total += transactionsStartPause + times(len(c.transactionsSystems(p.shards)), start+loads)
+		total += transactionsStartPause
+		for _, s := range c.transactionsSystems(p.shards) {
+			total += start
+			for _, shape := range o.shapes {
+				if runsShape(s, shape) {
+					total += times(len(p.clientsOf(shape))*c.rounds, connectAndCheck+o.warmup()+o.duration)
+				}
+			}
+		}
 	}
 	return total
 }
@@ -131,13 +153,16 @@ func (c *config) measurePlan(ctx context.Context, r *transactionsReport, p trans
 		return ctx.Err()
 	}
 	for _, shape := range c.transactions.shapes {
-		for _, s := range stores {
+		chosen := slices.DeleteFunc(slices.Clone(stores), func(s *transactionsStore) bool {
+			return !runsShape(s.system, shape)
+		})
+		for _, s := range chosen {
 			if err := s.gatherLeaders(ctx); err != nil { // an election may have moved one
 				return fmt.Errorf("%v: %w", s, err)
 			}
 		}
-		for _, clients := range p.clients {
-			if err := c.alternate(ctx, r, stores, transactionsLoad{p.topology, shape, clients}); err != nil {
+		for _, clients := range p.clientsOf(shape) {
+			if err := c.alternate(ctx, r, chosen, transactionsLoad{p.topology, shape, clients}); err != nil {
 				return err
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"syscall"
 	"time"
 
@@ -12,11 +13,12 @@ import (
 )
 
 // transactionsStore is a cluster of the part transactions. Its first member has all leaders, and the clients are next
-// to it.
+// to it. Those of the loads that compare the Go clients are next to the second member.
 type transactionsStore struct {
 	runningStore
 	roundTrip time.Duration // 0: there is no proxy
-	endpoints []string      // at which the clients reach the members
+	proxied   []string      // the members' endpoints behind the proxy
+	endDelays func() error  // of the last placeClients; nil before the first
 }
 
 func newTransactionsStore(s system, t topology) (*transactionsStore, error) {
@@ -41,7 +43,8 @@ func (s *transactionsStore) start(ctx context.Context, c *config) error {
 	if err := s.startAndConnect(ctx); err != nil {
 		return err
 	}
-	if err := s.placeClients(); err != nil {
+	var err error
+	if s.proxied, err = s.cluster.advertise(s.cluster.endpoints()); err != nil {
 		return err
 	}
 	filling, cancel := context.WithTimeout(ctx, readyTimeout)
@@ -55,20 +58,26 @@ func (s *transactionsStore) start(ctx context.Context, c *config) error {
 	return s.split(ctx, c)
 }
 
-// placeClients puts the round trip between the clients and all members but the first.
-func (s *transactionsStore) placeClients() (err error) {
+// placeClients puts the round trip between the clients and all members but one, from 0. It returns the endpoints at
+// which the clients reach the members.
+func (s *transactionsStore) placeClients(near int) (endpoints []string) {
 	c := s.cluster
-	s.endpoints = c.endpoints()
 	if s.roundTrip == 0 {
-		return nil
+		return c.endpoints()
 	}
-	for i := 1; i < c.size; i++ {
-		c.proxy.Delay(proxy.Between([]int{proxy.External}, []int{i + 1}), s.roundTrip/2)
-		if s.endpoints[i], err = c.proxy.ServeLoopback(i+1, s.endpoints[i], c.processOf); err != nil {
-			return err
+	if s.endDelays != nil {
+		_ = s.endDelays() // it never fails
+	}
+	var distant []int
+	for i := range c.size {
+		if i != near {
+			distant = append(distant, i+1)
 		}
 	}
-	return nil
+	s.endDelays = c.proxy.Delay(proxy.Between([]int{proxy.External}, distant), s.roundTrip/2)
+	endpoints = slices.Clone(s.proxied)
+	endpoints[near] = c.endpoints()[near]
+	return endpoints
 }
 
 // split divides the keys evenly, and keeps placement from changing the shards or their leaders.
@@ -87,7 +96,15 @@ func (s *transactionsStore) split(ctx context.Context, c *config) error {
 // measure runs a load once.
 func (s *transactionsStore) measure(ctx context.Context, c *config, l transactionsLoad) (transactionsRound, error) {
 	t := c.task(s.cluster, load.Transactions, l.Clients)
-	t.Endpoints, t.Shape, t.Warmup, t.Duration = s.endpoints, l.Shape, c.transactions.warmup(), c.transactions.duration
+	t.Shape, t.Warmup, t.Duration = l.Shape, c.transactions.warmup(), c.transactions.duration
+	if load.GoClients(l.Shape) == 0 {
+		t.Endpoints = s.placeClients(0)
+	} else { // etcd's client uses only the nearest member, and Kiloraft's finds the others itself
+		t.Endpoints = s.placeClients(1)[1:2]
+		if s.system.name != etcdSystem {
+			t.NativeEndpoint, t.NativeCertsDir = s.cluster.Nodes[1].Advertise, s.cluster.memberCertsDir()
+		}
+	}
 	// Each member of etcd counts all entries, and each node of Kiloraft those that it proposes.
 	entries := "etcd_server_proposals_committed_total"
 	t.Metrics = []string{"http://" + s.cluster.Nodes[0].Address + "/metrics"}

@@ -55,6 +55,19 @@ func TestTransactionsSystems(t *testing.T) {
 	}
 }
 
+func TestLoadsOfTheGoClients(t *testing.T) {
+	p := transactionsFlags(t, "").transactions.plans()[0]
+	for shape, want := range map[string]string{
+		"put": "[1 8 32] true true true", "go-reads-10": "[1] true true false", "go-add": "[32] true true false",
+	} {
+		got := fmt.Sprint(p.clientsOf(shape), runsShape(system{name: etcdSystem}, shape),
+			runsShape(system{name: kiloraftName}, shape), runsShape(system{name: "old"}, shape))
+		if got != want {
+			t.Errorf("%s: %s, want %s", shape, got, want)
+		}
+	}
+}
+
 // roundAt returns a round of one second.
 func roundAt(rate, cpuMicros, entriesEach float64) transactionsRound {
 	result := load.Result{Ops: uint64(rate), OpsPerSec: rate, ServerMicros: cpuMicros}

@@ -59,6 +59,9 @@ type Task struct {
 	TTL time.Duration `json:"ttl"`
 	// Shape is the operation of the workload Transactions, one of ShapeNames.
 	Shape string `json:"shape"`
+	// NativeEndpoint is a node of Kiloraft. A shape that compares the Go clients then uses Kiloraft's instead of etcd's.
+	NativeEndpoint string `json:"native_endpoint"`
+	NativeCertsDir string `json:"native_certs_dir"`
 	// For the workload watch; see bench.Config.
 	Watchers  int  `json:"watchers"`
 	WatchKeys bool `json:"watch_keys"`

@@ -10,6 +10,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
+
+	"github.com/kiloraft/kiloraft/client"
 )
 
 // shape is one operation of an application, with all its requests and retries.
@@ -19,9 +21,11 @@ type shape struct {
 	operate func(*shapeClient, context.Context) error
 	// check examines the store after the last operation. It is nil if operate checks everything itself.
 	check func(context.Context, []*shapeClient) error
+	// goClients is the number of clients of a shape in goShapes, and 0 for others.
+	goClients int
 }
 
-var shapes = []shape{
+var shapes = append([]shape{
 	{name: "put", operate: (*shapeClient).put, check: checkLastWrites},
 	{name: "commit-2", operate: commit(2, 2), check: checkLastWrites},
 	{name: "commit-40", operate: commit(40, 10), check: checkLastWrites},
@@ -32,7 +36,7 @@ var shapes = []shape{
 	{name: "read-only", operate: (*shapeClient).readSnapshot},
 	{name: "mutex", prepare: (*shapeClient).openSession, operate: (*shapeClient).lockAndUnlock},
 	{name: "create-file", operate: (*shapeClient).createFile},
-}
+}, goShapes...)
 
 const (
 	hotAccounts   = 8
@@ -59,6 +63,10 @@ type shapeClient struct {
 	session *concurrency.Session
 	// lockedAt is the revision at which the mutex was last acquired. All clients share it.
 	lockedAt *atomic.Int64
+
+	// All clients share these.
+	native *client.Client // nil without a Task.NativeEndpoint
+	tally  *tally
 }
 
 // write is a value that some keys got at a revision.
@@ -68,11 +76,11 @@ type write struct {
 	revision int64
 }
 
-func newShapeClients(count int, members []*clientv3.Client) (clients []*shapeClient) {
-	lockedAt := new(atomic.Int64)
+func newShapeClients(count int, members []*clientv3.Client, native *client.Client) (clients []*shapeClient) {
+	lockedAt, tally := new(atomic.Int64), newTally()
 	for i := range count {
-		clients = append(clients,
-			&shapeClient{store: members[i%len(members)], directory: i * accountStride % accounts, lockedAt: lockedAt})
+		clients = append(clients, &shapeClient{store: members[i%len(members)], directory: i * accountStride % accounts,
+			lockedAt: lockedAt, native: native, tally: tally})
 	}
 	return clients
 }

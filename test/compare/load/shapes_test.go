@@ -30,7 +30,7 @@ func (s fixedStore) Txn(context.Context, *pb.TxnRequest, ...grpc.CallOption) (*p
 }
 
 func clientsOf(kvs ...*mvccpb.KeyValue) []*shapeClient {
-	return newShapeClients(1, []*clientv3.Client{{KV: clientv3.NewKVFromKVClient(fixedStore{kvs: kvs}, nil)}})
+	return newShapeClients(1, []*clientv3.Client{{KV: clientv3.NewKVFromKVClient(fixedStore{kvs: kvs}, nil)}}, nil)
 }
 
 func expectWrong(t *testing.T, name string, err error, wrong bool) {
@@ -52,6 +52,16 @@ func TestSumOfAccountsIsChecked(t *testing.T) {
 			kvs[i] = &mvccpb.KeyValue{Value: []byte(strconv.Itoa(openingBalance + change))}
 		}
 		expectWrong(t, c.name, checkSum(t.Context(), clientsOf(kvs...)), c.wrong)
+	}
+}
+
+func TestSumOfCountersIsChecked(t *testing.T) {
+	for sum, wrong := range map[string]bool{"1": true, "2": false, "3": false, "4": true, "two": true} {
+		clients := clientsOf(&mvccpb.KeyValue{Value: []byte(sum)})
+		for _, outcome := range []error{nil, errors.New("timed out"), nil} {
+			_ = clients[0].tally.count(func() error { return outcome })
+		}
+		expectWrong(t, sum, checkCounters(t.Context(), clients), wrong)
 	}
 }
 
@@ -109,5 +119,7 @@ func FuzzParseBalance(f *testing.F) {
 		_, notANumber := strconv.Atoi(value)
 		_, err := parseBalance(value)
 		expectWrong(t, value, err, notANumber != nil)
+		_, err = parseCounter(value)
+		expectWrong(t, value, err, notANumber != nil && value != "")
 	})
 }

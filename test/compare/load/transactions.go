@@ -16,10 +16,12 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kiloraft/kiloraft/bench"
+	"github.com/kiloraft/kiloraft/client"
 )
 
 // Transactions is the workload of programs that use etcd as a transactional database. Task.Shape selects the
-// operation. It runs in a closed loop, uses etcd's API for every store, and needs the keys of FillAccounts.
+// operation. It runs in a closed loop, and needs the keys of FillAccounts. It uses etcd's API, except with a
+// Task.NativeEndpoint.
 const Transactions bench.Workload = "transactions"
 
 // errWrongResult is wrapped by the error about a result that no correct store returns.
@@ -43,7 +45,15 @@ func (t *Task) measureTransactions(ctx context.Context) (*Result, error) {
 	if err != nil {
 		return nil, fmt.Errorf("connecting: %w", err)
 	}
-	clients := newShapeClients(t.Clients, members)
+	var native *client.Client
+	if t.NativeEndpoint != "" {
+		options := client.Options{Endpoints: []string{t.NativeEndpoint}, CertsDir: t.NativeCertsDir}
+		if native, err = client.Open(ctx, options); err != nil {
+			return nil, fmt.Errorf("connecting: %w", err)
+		}
+		defer native.Close()
+	}
+	clients := newShapeClients(t.Clients, members, native)
 	defer forEachClient(ctx, clients, (*shapeClient).close)
 	if err := forEachClient(ctx, clients, shapes[i].prepare); err != nil {
 		return nil, fmt.Errorf("preparing: %w", err)
