@@ -32,7 +32,6 @@ func AddOp(key []byte, delta int64) BatchOp {
 //
 // If the key has another value, or the sum is not an int64, Add fails with a CounterError and writes nothing.
 func (c *Client) Add(ctx context.Context, key []byte, delta int64, opts ...CallOption) (
-
 	sum int64, revision Revision, err error) {
 	c, report := c.observe(ctx, "Add")
 	defer report.end(&err)

@@ -52,8 +52,8 @@ func (c *Client) MultiGet(ctx context.Context, keys [][]byte, opts ...CallOption
 // to pairs[i], and errs is nil if every pair was written. WithRetries, WithLease and WithTTL apply to each pair.
 // If an option is refused, no pair is written. Once a pair has timed out, those that were not sent yet fail too.
 //
-// If several pairs have one key, each is written, and the value of the last one stays: it is sent when the others
-// have ended. Those others may be written in any order.
+// Pairs with the same key are written in their order, so the last value stays. Each is sent when the one before has
+// ended, so the call takes a round trip for each repetition of its most frequent key.
 func (c *Client) MultiPut(ctx context.Context, pairs []KeyValue, opts ...CallOption) (revisions []Revision, errs []error) {
 	c, report := c.observe(ctx, "MultiPut")
 	defer func() {

@@ -5,24 +5,19 @@ import (
 	"cmp"
 )
 
-// putInOrder lets put write all pairs, so that the last pair of each key is written last.
+// putInOrder lets put write all pairs, and those with the same key one after the other.
 //
 // The cluster keeps no order among puts that are under way together: one may wait for a transaction, or be sent again.
-// So the last pairs of repeated keys follow in a second call. A call for each repetition would order the earlier pairs,
-// too, but would cost 10,000 round trips for a key that repeats 10,000 times.
+// So the first call of put has the first pair of each key, the second call the second pairs, and so on.
 func putInOrder(pairs []KeyValue, put func([]KeyValue) ([]Revision, []error)) ([]Revision, []error) {
-	isLast := lastRepetitions(pairs)
-	if isLast == nil {
+	if keysAscend(pairs) {
 		return put(pairs)
 	}
 	revisions, errs := make([]Revision, len(pairs)), make([]error, len(pairs))
-	for _, last := range [...]bool{false, true} {
-		var chosen []KeyValue
-		var places []int
-		for i := range pairs {
-			if isLast[i] == last {
-				chosen, places = append(chosen, pairs[i]), append(places, i)
-			}
+	for _, places := range byOccurrence(pairs) {
+		chosen := make([]KeyValue, len(places))
+		for j, i := range places {
+			chosen[j] = pairs[i]
 		}
 		written, failed := put(chosen)
 		for j, i := range places {
@@ -38,22 +33,18 @@ func putInOrder(pairs []KeyValue, put func([]KeyValue) ([]Revision, []error)) ([
 	return revisions, errs
 }
 
-// lastRepetitions marks the last pair of each key that repeats. It returns nil if no key does.
-func lastRepetitions(pairs []KeyValue) (isLast []bool) {
-	if keysAscend(pairs) {
-		return nil
-	}
-	places := make(map[string]int, len(pairs))
+// byOccurrence returns the places of the first pairs of all keys, of the second pairs, and so on.
+func byOccurrence(pairs []KeyValue) (places [][]int) {
+	earlier := make(map[string]int, len(pairs))
 	for i := range pairs {
-		if earlier, repeats := places[string(pairs[i].Key)]; repeats {
-			if isLast == nil {
-				isLast = make([]bool, len(pairs))
-			}
-			isLast[earlier], isLast[i] = false, true
+		n := earlier[string(pairs[i].Key)]
+		earlier[string(pairs[i].Key)] = n + 1
+		if n == len(places) {
+			places = append(places, nil)
 		}
-		places[string(pairs[i].Key)] = i
+		places[n] = append(places[n], i)
 	}
-	return isLast
+	return places
 }
 
 func keysAscend(pairs []KeyValue) bool {

@@ -7,17 +7,17 @@ import (
 	"testing"
 )
 
-func TestLastPairsOfRepeatedKeysAreSentAfterTheOthers(t *testing.T) {
+func TestPairsOfRepeatedKeysAreSentOneAfterTheOther(t *testing.T) {
 	refused := errors.New("refused")
 	for keys, want := range map[string][]string{
-		"":                          {""},
-		"abc":                       {"abc"},
-		"cab":                       {"cab"},
-		"abbc":                      {"abc", "b"},
-		"abacba":                    {"abac", "ba"},
-		"a!a":                       {"a!", "a"},
-		"!a!":                       {"!a", "!"},
-		strings.Repeat("a", 10_000): {strings.Repeat("a", 9_999), "a"},
+		"":       {""},
+		"abc":    {"abc"},
+		"cab":    {"cab"},
+		"abbc":   {"abc", "b"},
+		"abacba": {"abc", "ab", "a"},
+		"a!a":    {"a!", "a"},
+		"!a!":    {"!a", "!"},
+		"aaa":    {"a", "a", "a"},
 	} {
 		var pairs []KeyValue
 		for i := range len(keys) {
