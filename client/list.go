@@ -38,23 +38,23 @@ type Child struct {
 // most about one request for each, however many keys it has. Errors are those of Scan, and end the sequence.
 func (c *Client) List(ctx context.Context, o ListOptions) iter.Seq2[Child, error] {
 	return func(yield func(Child, error) bool) {
-		var err error
 		c, report := c.observe(ctx, "List")
-		defer report.end(&err)
 		if len(o.Delimiter) == 0 {
 			invalid := &InvalidError{Field: "delimiter", Reason: `is empty; give one like "/", or use Scan for all keys`}
-			err = &OpError{Op: "list", Key: o.Prefix, Err: invalid}
+			var err error = &OpError{Op: "list", Key: o.Prefix, Err: invalid}
+			report.end(&err)
 			yield(Child{}, err)
 			return
 		}
 		listed, q := 0, listing.Query{Prefix: o.Prefix, Delimiter: o.Delimiter, Start: o.Start}
-		var child listing.Child
-		for child, err = range listing.Children(q, c.listReader(ctx, o)) {
+		for child, err := range listing.Children(q, c.listReader(ctx, o)) {
 			listed++
-			if !yield(Child(child), err) || listed == o.Limit {
+			if !yield(Child(child), err) || listed == o.Limit || err != nil {
+				report.end(&err) // a deferred call would move err to the heap
 				return
 			}
 		}
+		report.end(new(error))
 	}
 }
 

@@ -20,6 +20,11 @@ func TestPlantedBugs(t *testing.T) {
 		{Bug: planted.WaitToDeadline, Test: client.TestWaitLeavesTimeForAnAttempt},
 		{Bug: planted.OutdatedHandover, Test: client.TestOutdatedHandoverIsIgnored},
 		{Bug: planted.EndlessHandovers, Test: TestHandover},
+		{Bug: planted.PrefixInNamespace, Test: TestCallsStayInTheirNamespace},
+		{Bug: planted.EndlessSharedWait, Test: TestEveryCallEndsInTimeAndNamesTheCause},
+		{Bug: planted.UnexplainedWait, Test: TestEveryCallEndsInTimeAndNamesTheCause},
+		{Bug: planted.SentAfterTimeout, Test: TestEveryCallEndsInTimeAndNamesTheCause},
+		{Bug: planted.InnerCallsReported, Test: TestEveryFailureIsReportedOnce},
 		{Bug: planted.FailedKeyBeforeGate, Test: TestConflictNamesItsKey},
 	})
 }

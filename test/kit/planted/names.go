@@ -351,6 +351,15 @@ const (
 	ScanAtShardsNewest  Bug = "tx-scan-at-shards-newest: a first scan brings the revision of its shard"
 )
 
+// Bugs of the Go client's namespaces, timeouts and hook.
+const (
+	PrefixInNamespace  Bug = "client-prefix-in-namespace: a namespace has the key that equals its prefix"
+	EndlessSharedWait  Bug = "client-endless-shared-wait: the wait for a shared request has no timeout"
+	UnexplainedWait    Bug = "client-unexplained-wait: a call that has waited names no cause"
+	SentAfterTimeout   Bug = "client-sent-after-timeout: each portion of many keys takes the whole timeout"
+	InnerCallsReported Bug = "client-inner-calls-reported: the hook gets the calls within a call"
+)
+
 // Bugs of roll calls.
 const (
 	ReadsTrustClock          Bug = "clock: reads trust the clock"
@@ -442,6 +451,7 @@ func Bugs() []Bug {
 		EndedEarly, UndoOverwrites,
 		HighestSnapshot, MissingNotReread, CachedReadUnchecked, AddHidesValue, OneQueue, WaitToDeadline,
 		OutdatedHandover, EndlessHandovers, FailedKeyBeforeGate, ScanAtShardsNewest,
+		PrefixInNamespace, EndlessSharedWait, UnexplainedWait, SentAfterTimeout, InnerCallsReported,
 		EmptyServes, StagedBlindly, OpenRevisionApplied, PieceOvertakes, ChildForgetsRole, MergedWhileFollowing,
 		NewestFromShard, PromotedMidPiece, NoJump, ReadInGap, PartialCopyRead, OldRoleReturns, LaterFenceLifted,
 		StagedOnFullDisk, StandbyNamesNewest,
