@@ -14,7 +14,7 @@ import (
 // Division cuts a span into parts of about equal bytes. Their mean size is the "share" below.
 //
 // It begins with the outline of the span, which is known without a read. Only the pieces that a cut falls into, or
-// whose bytes are uncertain, are walked and replaced by finer ones. So the cost grows with the parts, not with the keys.
+// whose bytes are uncertain, are walked and replaced by finer ones. So the cost follows the parts, not the keys.
 //
 // A split removes no boundary, and a new one beside an old one leaves a sliver of a shard. So the first of these that
 // applies is the result:
@@ -246,7 +246,7 @@ func (c *cutter) cutNear(offset float64) (_ cut, ok bool) {
 	if b, ok := c.boundaryNear(offset, math.Abs(c.below[i]-offset)+nearbyShare*c.share); ok {
 		return b, true
 	}
-	// The separator of two starts lies within the lower piece. It shows less of a key than that of two neighbours would.
+	// The separator of two starts lies within the lower piece. It shows less of a key than that of two neighbours.
 	c.wantFine(i - 1)
 	key := shard.Separator(c.pieces[i-1].Start, c.pieces[i].Start)
 	return cut{key: key, below: c.below[i], isNew: true}, len(key) <= shard.StartKeyBytesMax

@@ -58,7 +58,8 @@ func DecodeRequest(b []byte) (Request, error) {
 	r := codec.NewReader(b)
 	r.Format(format)
 	number := func() int { return int(min(r.Uvarint(), ListedMax+1)) }
-	q := Request{Read: Read(r.Byte()), Query: Query{Prefix: r.Bytes(), Separator: r.Bytes(), Depth: number(), Top: number()}}
+	q := Request{Read: Read(r.Byte())}
+	q.Query = Query{Prefix: r.Bytes(), Separator: r.Bytes(), Depth: number(), Top: number()}
 	if q.Read == ReadPieces {
 		q.PieceBytes = r.Uvarint()
 	}

@@ -3,12 +3,14 @@ package admin
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/kiloraft/kiloraft/access/limits"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/shard"
 )
 
 // MergePrefix records merges of as many pairs of a prefix's shards as have no shard in common. Each call so halves
@@ -66,8 +68,7 @@ func (p *prefixView) planMerges(
 			stays.Reason = fmt.Sprintf("a shard would be split again above %s (setting split.size)",
 				words.Size(policy.SplitSize))
 		} else {
-			stays.Reason = p.whyNotNow(plan, placement.NewPair(left, right))
-			stays.Blocked = true
+			stays.Reason, stays.Blocked = p.whyNotMerged(plan, placement.NewPair(left, right))
 		}
 		if stays.Reason != "" {
 			r.Staying, together = append(r.Staying, stays), 0
@@ -82,12 +83,17 @@ func (p *prefixView) planMerges(
 	return r, merges
 }
 
-// whyNotNow returns what keeps two shards from merging at present, or "".
-func (p *prefixView) whyNotNow(plan *placement.Plan, pair *placement.Pair) string {
+// whyNotMerged returns what keeps two shards from merging, or "". blocked says that their state will pass, while other
+// reasons, such as the size of a disk, are rules.
+func (p *prefixView) whyNotMerged(plan *placement.Plan, pair *placement.Pair) (why string, blocked bool) {
+	isLeaving := func(r shard.Replica) bool {
+		return p.reports[uint64(r.Node)] == nil || p.states[uint64(r.Node)] == shard.Decommissioning
+	}
 	for _, s := range pair.Shards() {
 		if op := p.operations[s.Descriptor.ID]; op != nil && op.Merge == nil {
-			return fmt.Sprintf("operation %d is running on shard %d", op.ID, op.Shard)
+			return fmt.Sprintf("operation %d is running on shard %d", op.ID, op.Shard), true
 		}
+		blocked = blocked || s.Restoring || slices.ContainsFunc(s.Descriptor.Replicas, isLeaving)
 	}
-	return plan.MergeRefusal(pair)
+	return plan.MergeRefusal(pair), blocked
 }

@@ -101,7 +101,7 @@ func (s *Service) planHalves(
 // several keys, or merges, may leave equal versions, too, but then the IDs ascend further.
 func (v *clusterView) halvesOfLastSplit(sh *pb.ShardInfo) (left, right *pb.Descriptor) {
 	shards, _ := v.shardsOf(shard.UserSpan())
-	at := slices.Index(shards, sh)
+	at := slices.IndexFunc(shards, func(s *pb.ShardInfo) bool { return s.Descriptor_.Id == sh.Descriptor_.Id })
 	for i := max(at, 1); i <= at+1 && i < len(shards); i++ {
 		left, right = shards[i-1].Descriptor_, shards[i].Descriptor_
 		isNewest := right.Id > left.Id && (i+1 == len(shards) || right.Id > shards[i+1].Descriptor_.Id)

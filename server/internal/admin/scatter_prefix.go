@@ -1,8 +1,10 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
+	"slices"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/placement"
@@ -28,37 +30,83 @@ func (p *prefixView) planScatter(intN func(int) int) (*pb.ScatterShardsResponse,
 	whole := p.placementView()
 	shards := p.ofPrefix(whole.Shards)
 	r, targets := scatterShards(placement.NewPlan(whole, p.limits()), shards, intN)
-	replicasNow, leadersNow := mostOnOneNode(shards, nil)
-	replicas, leaders := mostOnOneNode(shards, targets)
-	// The targets are random, so a difference of a tenth shows nothing.
-	if replicasNow <= replicas+replicas/10 && leadersNow <= leaders+leaders/10 {
-		return r, nil
+	now, planned := spreadOf(shards, nil), spreadOf(shards, targets)
+	switch {
+	case planned.replicas.isMoreEven(now.replicas):
+		return r, targets
+	case planned.leaders.isMoreEven(now.leaders): // placement moves leaders at any time, and that is no reason to copy
+		return r, leaderTargets(shards, targets, now.leaders, planned.leaders)
 	}
-	return r, targets
+	return r, nil
 }
 
-// mostOnOneNode returns the most replicas and the most leaders of the shards on any node, once they reach the targets.
-func mostOnOneNode(shards []*placement.Shard, targets []placement.ScatterTarget) (replicas, leaders int) {
-	moved := make(map[shard.ID][]shard.NodeID, len(targets))
-	for _, t := range targets {
-		moved[t.Shard] = t.Nodes
+// nodeCounts is a number for each node.
+type nodeCounts map[shard.NodeID]int
+
+func (c nodeCounts) most() (most int) {
+	for _, n := range c {
+		most = max(most, n)
 	}
-	replicasOn, leadersOn := map[shard.NodeID]int{}, map[shard.NodeID]int{}
+	return most
+}
+
+// isMoreEven compares the busiest nodes. The targets are random, so a difference of a tenth shows nothing.
+func (c nodeCounts) isMoreEven(other nodeCounts) bool { return c.most()+c.most()/10 < other.most() }
+
+// spread is where some shards are.
+type spread struct{ replicas, leaders nodeCounts }
+
+// spreadOf returns the spread of shards once they have reached the targets.
+func spreadOf(shards []*placement.Shard, targets []placement.ScatterTarget) spread {
+	moved := nodesByShard(targets)
+	counts := spread{nodeCounts{}, nodeCounts{}}
 	for _, s := range shards {
-		leader, nodes := s.Leader, moved[s.Descriptor.ID]
-		if len(nodes) > 0 {
-			leader = nodes[0]
-		} else {
-			for _, r := range s.Descriptor.Replicas {
-				nodes = append(nodes, r.Node)
-			}
+		nodes := moved[s.Descriptor.ID]
+		if nodes == nil {
+			nodes = nodesLedBy(s, s.Leader)
 		}
-		leadersOn[leader]++
-		leaders = max(leaders, leadersOn[leader])
+		counts.leaders[nodes[0]]++
 		for _, n := range nodes {
-			replicasOn[n]++
-			replicas = max(replicas, replicasOn[n])
+			counts.replicas[n]++
 		}
 	}
-	return replicas, leaders
+	return counts
+}
+
+func nodesByShard(targets []placement.ScatterTarget) map[shard.ID][]shard.NodeID {
+	nodes := make(map[shard.ID][]shard.NodeID, len(targets))
+	for _, t := range targets {
+		nodes[t.Shard] = t.Nodes
+	}
+	return nodes
+}
+
+// nodesLedBy returns the nodes of a shard's replicas, with a leader first.
+func nodesLedBy(s *placement.Shard, leader shard.NodeID) []shard.NodeID {
+	nodes := []shard.NodeID{leader}
+	for _, r := range s.Descriptor.Replicas {
+		if r.Node != leader {
+			nodes = append(nodes, r.Node)
+		}
+	}
+	return nodes
+}
+
+// leaderTargets returns targets that move only leaders, from nodes with more than planned to voters with fewer. It
+// considers the shards that have a target, because these can move. It changes now.
+func leaderTargets(
+	shards []*placement.Shard, targets []placement.ScatterTarget, now, planned nodeCounts,
+) (transfers []placement.ScatterTarget) {
+	movable := nodesByShard(targets)
+	surplus := func(n shard.NodeID) int { return now[n] - planned[n] }
+	bySurplus := func(a, b shard.NodeID) int { return cmp.Compare(surplus(a), surplus(b)) }
+	for _, s := range shards {
+		id, target := s.Descriptor.ID, slices.MinFunc(nodesLedBy(s, s.Leader), bySurplus)
+		if movable[id] != nil && surplus(s.Leader) > 0 && surplus(target) < 0 {
+			now[s.Leader]--
+			now[target]++
+			transfers = append(transfers, placement.ScatterTarget{Shard: id, Nodes: nodesLedBy(s, target)})
+		}
+	}
+	return transfers
 }

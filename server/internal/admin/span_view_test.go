@@ -118,3 +118,18 @@ func TestOnlyASplitAtOneKeyLeavesHalves(t *testing.T) {
 		}
 	}
 }
+
+func TestUnevenLeadersOfAPrefixMoveNoReplicas(t *testing.T) {
+	row := slices.Repeat([][]uint64{{1, 2, 3}, {4, 5, 6}}, 3)
+	p := viewOfP(t, newRowView(nil, row...))
+	_, targets := p.planScatter(rand.New(rand.NewPCG(1, 0)).IntN)
+	for _, target := range targets {
+		first := shard.NodeID(row[target.Shard-2][0])
+		if slices.Min(target.Nodes) != first || slices.Max(target.Nodes) != first+2 {
+			t.Errorf("%v is copied", target)
+		}
+	}
+	if leaders := spreadOf(p.ofPrefix(p.placementView().Shards), targets).leaders; leaders.most() > 2 {
+		t.Errorf("the leaders are %v", leaders)
+	}
+}

@@ -14,7 +14,9 @@ const operationReplaced = "replaced"
 
 // awaitOperations waits until all operations have ended, and replaces each by its last state. show gets the number of
 // those that still run.
-func awaitOperations(ctx context.Context, c *connection.Conn, operations []*kiloraftpb.Operation, show func(int)) error {
+func awaitOperations(
+	ctx context.Context, c *connection.Conn, operations []*kiloraftpb.Operation, show func(int),
+) error {
 	running := map[uint64]int{} // by ID: index in operations
 	for i, op := range operations {
 		running[op.GetId()] = i

@@ -116,7 +116,7 @@ func TestPrefixCommandsDuringAnUpgrade(t *testing.T) {
 
 func TestWrongUsageOfPrefixes(t *testing.T) {
 	for line, message := range map[string]string{
-		"split --prefix= --into 2":          "--prefix is empty; is a variable not set? To split the whole keyspace, pass --at",
+		"split --prefix= --into 2":          "is a variable not set? To split the whole keyspace, pass --at",
 		"split --prefix p":                  "must be passed together",
 		"split --into 2":                    "must be passed together",
 		"split --prefix p --into 0":         "between 1 and 1,000",

@@ -64,7 +64,9 @@ func splitEvenly(
 	return plan, r, nil
 }
 
-func splitPrefix(ctx context.Context, cc *cli.Context, c *connection.Conn, prefix []byte, parts int, dryRun bool) error {
+func splitPrefix(
+	ctx context.Context, cc *cli.Context, c *connection.Conn, prefix []byte, parts int, dryRun bool,
+) error {
 	_, r, err := splitEvenly(ctx, cc, c, &kiloraftpb.PlanSplitRequest{Prefix: prefix, Parts: uint64(parts)}, dryRun)
 	switch {
 	case err != nil:

@@ -7,9 +7,9 @@
 //
 // # JSON
 //
-// A record is an object with "key", and "value" or "value_base64", or with Go's "Key" and "Value". A file has one on each line, or arrays of them, or
-// the answers of `etcdctl get -w json`, in which both key and value are base64. Other fields show only who has
-// written the file (origin).
+// A record is an object with "key", and "value" or "value_base64", or with Go's "Key" and "Value". A file has one on
+// each line, or arrays of them, or the answers of `etcdctl get -w json`, in which both key and value are base64. Other
+// fields show only who has written the file (origin).
 //
 // # CSV
 //
