@@ -50,6 +50,11 @@ func (s *subject) manyPairs() (pairs []client.KeyValue, keys [][]byte) {
 	return pairs, keys
 }
 
+// byHand returns a call in a transaction of Begin.
+func byHand(call func(*client.Tx) error) func(context.Context, *subject) error {
+	return func(ctx context.Context, s *subject) error { return call(must(s.Begin(ctx))) }
+}
+
 // everyCall has at least one case for each method that makes requests. A name is that of the method, and a variant.
 var everyCall = []struct {
 	name string
@@ -100,10 +105,17 @@ var everyCall = []struct {
 			return cmp.Or(errorOf(tx.Get(keyK)), tx.Put([]byte("copy"), nil, client.WithTTL(time.Hour)))
 		}))
 	}},
-	{"Begin", func(ctx context.Context, s *subject) error {
-		tx := must(s.Begin(ctx))
-		return cmp.Or(errorOf(tx.Get(keyK)), tx.Put(keyK, nil), errorOf(tx.Commit()))
-	}},
+	{"Tx.Get", byHand(func(tx *client.Tx) error { return errorOf(tx.Get(keyK)) })},
+	{"Tx.GetSnapshot", byHand(func(tx *client.Tx) error { return errorOf(tx.GetSnapshot(keyK)) })},
+	{"Tx.MultiGet", byHand(func(tx *client.Tx) error { return errorOf(tx.MultiGet(keys("a", "k"))) })},
+	{"Tx.MultiGetSnapshot", byHand(func(tx *client.Tx) error { return errorOf(tx.MultiGetSnapshot(keys("k"))) })},
+	{"Tx.Scan", byHand(func(tx *client.Tx) error { return firstError(tx.Scan(client.ScanOptions{})) })},
+	{"Tx.ScanSnapshot", byHand(func(tx *client.Tx) error { return firstError(tx.ScanSnapshot(client.ScanOptions{})) })},
+	{"Tx.DeleteRange", byHand(func(tx *client.Tx) error { return errorOf(tx.DeleteRange(nil, nil)) })},
+	{"Tx.Revision", byHand(func(tx *client.Tx) error { return errorOf(tx.Revision()) })},
+	{"Tx.Commit", byHand(func(tx *client.Tx) error {
+		return cmp.Or(tx.Put(keyK, nil, client.WithTTL(time.Hour)), errorOf(tx.Commit()))
+	})},
 	{"Scan", func(ctx context.Context, s *subject) error { return firstError(s.Scan(ctx, client.ScanOptions{})) }},
 	{"ScanPage", func(ctx context.Context, s *subject) error {
 		_, _, err := s.ScanPage(ctx, client.ScanOptions{})
@@ -168,7 +180,8 @@ func TestEveryCallHasACase(t *testing.T) {
 		value  any
 		others string // the methods that make no request, or that wait for events
 	}{
-		"":         {new(client.Client), "Close Cluster Router WithPrefix"},
+		"":         {new(client.Client), "Begin Close Cluster Router WithPrefix"},
+		"Tx.":      {new(client.Tx), "Add Attempt ClearRange Delete Put ReadOnly Rollback SetMaxAttempts"},
 		"Session.": {new(client.Session), "Client Done Err Lease"},
 		"Lock.":    {new(client.Lock), "Done Err Guard Revision"},
 		"Watcher.": {new(client.Watcher), "Check Close From Next NextFunc RequestProgressTo"},

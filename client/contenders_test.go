@@ -16,7 +16,7 @@ func contended(start, end string) *conflict {
 
 // waited returns how long a transaction waits for its next attempt, which it returns too.
 func waited(ctx context.Context, r *repetition, x *conflict, took time.Duration) (time.Duration, *Tx) {
-	began, next := time.Now(), &Tx{c: &Client{keys: allKeys}, ctx: ctx}
+	began, next := time.Now(), &Tx{c: FromRouter(nil), ctx: ctx}
 	r.wait(next, x, took)
 	return time.Since(began), next
 }
@@ -91,7 +91,7 @@ func TestFirstAttemptGivesWayToAQueue(t *testing.T) {
 			read, written string
 			want          time.Duration
 		}{{"a", "a", took}, {"a", "b", 0}, {"b", "a", 0}, {"b", "b", 0}} {
-			tx, began := &Tx{c: &Client{keys: allKeys}, ctx: t.Context()}, time.Now()
+			tx, began := &Tx{c: FromRouter(nil), ctx: t.Context()}, time.Now()
 			tx.noteRead([]byte(x.read), KeyValue{}, true)
 			_ = tx.Put([]byte(x.written), nil)
 			(&repetition{contenders: &all}).giveWay(tx, took)

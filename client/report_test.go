@@ -3,7 +3,6 @@ package client_test
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -57,9 +56,6 @@ func (r *reports) expectOneReport(t *testing.T, name string, s *subject,
 	return c
 }
 
-// notReportedYet are the cases of everyCall whose methods do not call observe.
-var notReportedYet = []string{"Transact", "Begin"}
-
 func TestEveryCallIsReportedOnce(t *testing.T) {
 	address, stop := startNode()
 	defer stop()
@@ -68,9 +64,6 @@ func TestEveryCallIsReportedOnce(t *testing.T) {
 	root := must(client.Open(t.Context(), o))
 	defer root.Close()
 	for _, c := range everyCall {
-		if slices.Contains(notReportedYet, c.name) {
-			continue
-		}
 		s := newSubject(t.Context(), root.WithPrefix([]byte(c.name+"/")))
 		s.Client = s.session.Client() // it has the hook too
 		if call := r.expectOneReport(t, c.name, s, c.call); call.Err != nil {
@@ -82,9 +75,6 @@ func TestEveryCallIsReportedOnce(t *testing.T) {
 
 func TestEveryFailureIsReportedOnce(t *testing.T) {
 	for _, c := range everyCall {
-		if slices.Contains(notReportedYet, c.name) {
-			continue
-		}
 		var r reports
 		o := client.Options{Timeout: callTimeout, OnCall: r.onCall}
 		withFaults(t, o, func(t *testing.T, f *faultyCluster, s *subject) {
@@ -135,6 +125,23 @@ func TestBackgroundWorkIsNotReported(t *testing.T) {
 		time.Sleep(time.Minute)
 		if calls, _ := r.take(); len(calls) != 1 {
 			t.Errorf("reported: %+v", calls)
+		}
+	})
+}
+
+func TestAttemptsOfTransactAreItsConflicts(t *testing.T) {
+	var r reports
+	withFaults(t, client.Options{OnCall: r.onCall}, func(t *testing.T, _ *faultyCluster, s *subject) {
+		must(s.Transact(t.Context(), func(tx *client.Tx) error {
+			must(tx.Get(keyK))
+			if tx.Attempt() < 3 {
+				must(s.Put(t.Context(), keyK, nil))
+			}
+			r.take()
+			return tx.Put(keyK, nil)
+		}))
+		if calls, _ := r.take(); len(calls) != 1 || calls[0].Name != "Transact" || calls[0].Attempts != 3 {
+			t.Errorf("reported %+v", calls)
 		}
 	})
 }

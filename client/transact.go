@@ -22,10 +22,18 @@ import (
 // An error that f returns is returned as it is. After an error, or a panic of f, nothing is written. The
 // exception is ErrUndetermined from the commit itself: it may have taken effect, and f is not called again.
 func (c *Client) Transact(ctx context.Context, f func(tx *Tx) error) (Revision, error) {
+	c, report := c.observe(ctx, "Transact")
+	revision, err := c.transact(ctx, f)
+	report.end(&err) // not deferred, or a panic of f would look like a success
+	return revision, err
+}
+
+func (c *Client) transact(ctx context.Context, f func(tx *Tx) error) (Revision, error) {
 	repeats := repetition{contenders: &c.contenders}
 	defer repeats.leave()
 	tx := &Tx{c: c, ctx: ctx, attempt: 1, managed: true}
 	for {
+		c.report.setAttempts(tx.attempt)
 		began := time.Now()
 		revision, conflict, err := tx.run(f, func() { repeats.giveWay(tx, time.Since(began)) })
 		switch {
@@ -107,7 +115,7 @@ func (r *repetition) wait(next *Tx, x *conflict, took time.Duration) {
 	if r.place == nil && !isEmpty(x.contended) {
 		r.place = r.contenders.join(x.contended)
 	}
-	waitMax := spareTime(next.ctx, took)
+	waitMax := next.spareTime(took)
 	if r.place != nil && !r.place.leads {
 		r.losses = 0
 		r.place.await(next, x, waitMax)
@@ -121,18 +129,22 @@ func (r *repetition) wait(next *Tx, x *conflict, took time.Duration) {
 }
 
 // spareTime returns how long a transaction may wait. That leaves time for an attempt, also for a slower one.
-func spareTime(ctx context.Context, took time.Duration) time.Duration {
-	if deadline, ok := ctx.Deadline(); ok {
-		return min(queueWaitMax, (time.Until(deadline)-took)/2)
+func (tx *Tx) spareTime(took time.Duration) time.Duration {
+	spare := queueWaitMax
+	if tx.c.timeout > 0 {
+		spare = min(spare, tx.c.timeout)
 	}
-	return queueWaitMax
+	if deadline, ok := tx.ctx.Deadline(); ok {
+		spare = min(spare, (time.Until(deadline)-took)/2)
+	}
+	return spare
 }
 
 // giveWay delays the commit of a transaction that would overtake a queue, by as long as its function took. Otherwise a
 // caller that updates one key in a loop could win every time, because a loser learns of its conflict later.
 func (r *repetition) giveWay(tx *Tx, took time.Duration) {
 	if r.place == nil && tx.err == nil && tx.hasWritten() && r.contenders.haveKeyOf(tx) {
-		_ = retry.Sleep(tx.ctx, min(took, spareTime(tx.ctx, took))) // the commit looks at the context
+		_ = retry.Sleep(tx.ctx, min(took, tx.spareTime(took))) // the commit looks at the context
 	}
 }
 

@@ -16,7 +16,8 @@ import (
 // Any error but ErrNotFound ends the transaction: all later calls return it, and so does the commit, even if the
 // caller ignores it. A Tx is not safe for concurrent use. After its end, its methods fail with ErrTxEnded.
 type Tx struct {
-	c           *Client
+	c           *Client // makes the requests, and reports nothing
+	observed    *Client // of Begin, whose hook gets the calls; nil in any other transaction
 	ctx         context.Context
 	attempt     int
 	managed     bool        // Transact commits it
@@ -58,7 +59,7 @@ func (c *Client) Begin(ctx context.Context, opts ...CallOption) (*Tx, error) {
 	if err != nil {
 		return nil, &OpError{Op: "begin", Err: err}
 	}
-	return &Tx{c: c, ctx: ctx, attempt: 1, snapshot: o.readRevision()}, nil
+	return &Tx{c: c.unobserved(), observed: c, ctx: ctx, attempt: 1, snapshot: o.readRevision()}, nil
 }
 
 // Commit makes all writes of the transaction at once, and ends it. It returns their revision, or 0 if there are none,
@@ -70,7 +71,8 @@ func (c *Client) Begin(ctx context.Context, opts ...CallOption) (*Tx, error) {
 //
 // The transaction becomes one Batch, whose limits apply. Its read keys and scanned ranges are the compares, and these
 // ranges, which include those of DeleteRange, may have about 50,000 keys. ClearRange removes any number of keys.
-func (tx *Tx) Commit() (Revision, error) {
+func (tx *Tx) Commit() (_ Revision, err error) {
+	defer tx.observe("Tx.Commit").end(&err)
 	if err := tx.end("commit"); err != nil {
 		return 0, err
 	}
@@ -95,7 +97,8 @@ func (tx *Tx) end(op string) error {
 }
 
 // Revision returns the snapshot. Before the first read it costs a request, which fixes the snapshot.
-func (tx *Tx) Revision() (Revision, error) {
+func (tx *Tx) Revision() (_ Revision, err error) {
+	defer tx.observe("Tx.Revision").end(&err)
 	if err := tx.check("revision", nil); err != nil {
 		return 0, err
 	}
@@ -121,6 +124,19 @@ func (tx *Tx) ReadOnly() {
 	if tx.readOnly = true; tx.hasWritten() {
 		_ = tx.fail(&OpError{Op: "transact", Err: errReadOnly})
 	}
+}
+
+// observe is Client.observe for a method of the transaction. One that has ended may be used from any goroutine, so it
+// is not changed.
+func (tx *Tx) observe(name string) *callReport {
+	if tx.observed == nil {
+		return nil
+	}
+	c, report := tx.observed.observe(tx.ctx, name)
+	if !tx.ended.Load() {
+		tx.c = c
+	}
+	return report
 }
 
 // check returns the error of an operation that must not begin.

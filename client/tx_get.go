@@ -23,21 +23,26 @@ type keyRead struct {
 // Get reads the value of a key. It fails with ErrNotFound if the key has none. The result's key is the caller's slice;
 // its value belongs to the caller. A transaction keeps up to 32 MiB of what Get and MultiGet have read, so reading a
 // key again makes no request.
-func (tx *Tx) Get(key []byte) (KeyValue, error) { return tx.get(key, true) }
+func (tx *Tx) Get(key []byte) (KeyValue, error) { return tx.get("Tx.Get", key, true) }
 
 // GetSnapshot is Get for a value that may change before the commit: that is no conflict.
-func (tx *Tx) GetSnapshot(key []byte) (KeyValue, error) { return tx.get(key, false) }
+func (tx *Tx) GetSnapshot(key []byte) (KeyValue, error) { return tx.get("Tx.GetSnapshot", key, false) }
 
 // MultiGet is Get for any number of keys, which it reads at the same time. found[i] belongs to keys[i], and is nil if
 // the key has no value.
-func (tx *Tx) MultiGet(keys [][]byte) (found []*KeyValue, err error) { return tx.multiGet(keys, true) }
+func (tx *Tx) MultiGet(keys [][]byte) (found []*KeyValue, err error) {
+	defer tx.observe("Tx.MultiGet").end(&err)
+	return tx.multiGet(keys, true)
+}
 
 // MultiGetSnapshot is MultiGet for values that may change before the commit: that is no conflict.
 func (tx *Tx) MultiGetSnapshot(keys [][]byte) (found []*KeyValue, err error) {
+	defer tx.observe("Tx.MultiGetSnapshot").end(&err)
 	return tx.multiGet(keys, false)
 }
 
-func (tx *Tx) get(key []byte, conflicts bool) (KeyValue, error) {
+func (tx *Tx) get(name string, key []byte, conflicts bool) (_ KeyValue, err error) {
+	defer tx.observe(name).end(&err)
 	found, err := tx.multiGet([][]byte{key}, conflicts)
 	switch {
 	case err != nil:

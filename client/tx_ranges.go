@@ -14,7 +14,8 @@ import (
 // The range counts as read, like that of Scan. So the number is exact, and the commit fails with ErrRangeTooWide if the
 // ranges that the transaction has read have more than about 50,000 keys. ClearRange has no such limit.
 func (tx *Tx) DeleteRange(start, end []byte) (deleted int, err error) {
-	for kv, err := range tx.Scan(ScanOptions{Start: start, End: end, KeysOnly: true}) {
+	defer tx.observe("Tx.DeleteRange").end(&err)
+	for kv, err := range tx.scan(ScanOptions{Start: start, End: end, KeysOnly: true}, true) {
 		if err != nil {
 			return 0, err
 		}

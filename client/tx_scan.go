@@ -11,10 +11,27 @@ import (
 // Scan returns the rows of a range, as Client.Scan does. Only the part that was read can conflict: up to
 // the last row that the caller has seen, if a limit or the caller ends the scan. Writes that are made
 // during a scan are not visible to it. The options Revision and At are refused.
-func (tx *Tx) Scan(o ScanOptions) iter.Seq2[KeyValue, error] { return tx.scan(o, true) }
+func (tx *Tx) Scan(o ScanOptions) iter.Seq2[KeyValue, error] {
+	return tx.observedScan("Tx.Scan", o, true)
+}
 
 // ScanSnapshot is Scan for rows that may change before the commit: that is no conflict.
-func (tx *Tx) ScanSnapshot(o ScanOptions) iter.Seq2[KeyValue, error] { return tx.scan(o, false) }
+func (tx *Tx) ScanSnapshot(o ScanOptions) iter.Seq2[KeyValue, error] {
+	return tx.observedScan("Tx.ScanSnapshot", o, false)
+}
+
+func (tx *Tx) observedScan(name string, o ScanOptions, conflicts bool) iter.Seq2[KeyValue, error] {
+	return func(yield func(KeyValue, error) bool) {
+		var kv KeyValue
+		var err error
+		defer tx.observe(name).end(&err)
+		for kv, err = range tx.scan(o, conflicts) {
+			if !yield(kv, err) {
+				return
+			}
+		}
+	}
+}
 
 func (tx *Tx) scan(o ScanOptions, conflicts bool) iter.Seq2[KeyValue, error] {
 	return func(yield func(KeyValue, error) bool) {
