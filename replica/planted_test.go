@@ -113,6 +113,7 @@ func TestPlantedBugsFailTheirTests(t *testing.T) {
 
 		{Bug: planted.SystemScan, Test: TestUsersReadOnlyPublicRecords},
 		{Bug: planted.DeleteRangeUnread, Test: TestEveryKindNeedsItsRight},
+		{Bug: planted.AddUnread, Test: TestEveryKindNeedsItsRight},
 		{Bug: planted.ElseUnchecked, Test: TestEveryKindNeedsItsRight},
 		{Bug: planted.SessionTaken, Test: TestWhoSupersedesAStream},
 		{Bug: planted.SessionOfUserTaken, Test: TestWhoSupersedesAStream},

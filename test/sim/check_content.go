@@ -107,7 +107,8 @@ func heldVersions(v *storage.View, key string) ([]version, error) {
 		if err != nil || !found {
 			return held, err
 		}
-		x := version{revision: rev, found: !h.Tombstone, value: string(value), meta: h.KeyMeta}
+		x := version{revision: rev, found: !h.Tombstone, value: string(value), meta: h.KeyMeta,
+			attached: h.AttachRevision}
 		if h.Marker {
 			x.revision, x.marker = h.ValueRevision, rev
 		}

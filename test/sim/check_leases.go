@@ -144,7 +144,7 @@ func (l *leaseLog) checkWrite(key string, before, v version, byEnd bool) error {
 func (life *leaseLife) noteDelete(value version, at shard.Revision) {
 	var write shard.Revision
 	if sharedlease.IsID(value.meta.Lease) {
-		write = value.revision
+		write = value.attachedAt()
 	}
 	if life.deletedAt == nil {
 		life.deletedAt = map[shard.Revision]shard.Revision{}

@@ -47,6 +47,10 @@ func formatBatchOps(ops []shard.BatchOp) (s string) {
 			s += fmt.Sprintf(" %d [%q, %q)", ops[i].Kind, ops[i].Key, ops[i].End)
 			continue
 		}
+		if ops[i].Kind == shard.KindAdd {
+			s += fmt.Sprintf(" %q%+d", ops[i].Key, ops[i].Delta)
+			continue
+		}
 		s += fmt.Sprintf(" %d %q=%q", ops[i].Kind, ops[i].Key, trimPadding(string(ops[i].Value)))
 	}
 	return s
@@ -153,15 +157,20 @@ func (h *History) rangeOps(c *MultiOp, keys []string) (ops []*Op) {
 }
 
 // batchOps expands a batch. The branch that ran yields its reads and writes, with the compares
-// that held. Each put of the other branch becomes a refused write.
+// that held. Each put of the other branch becomes a refused write. If an add has failed, no branch ran.
+// Otherwise it counts as the put of its sum, which the model has checked.
 func (h *History) batchOps(c *MultiOp, keys []string) (ops []*Op) {
 	res, known := &c.Result, c.Outcome == done
-	if e := h.loggedMultiOps[c.Name]; e != nil && c.Outcome != refused {
+	e := h.loggedMultiOps[c.Name]
+	if e != nil && c.Outcome != refused {
 		res, known = &e.result.Result, true
 	}
 	ran, idle := c.Command.Then, c.Command.Else
 	if known && !res.Found {
 		ran, idle = idle, ran
+	}
+	if c.addFailed() {
+		ran, idle = nil, slices.Concat(ran, idle)
 	}
 	for i := range idle {
 		if idle[i].Kind == shard.KindPut {
@@ -184,6 +193,8 @@ func (h *History) batchOps(c *MultiOp, keys []string) (ops []*Op) {
 			}
 		case !known:
 			continue // an undetermined delete that is in no log did not happen
+		case o.Kind == shard.KindAdd && e != nil:
+			o.Kind, o.Value, o.Revision = shard.KindPut, e.changes[o.Key].value, res.Revision
 		case o.Kind == shard.KindDelete:
 			o.Revision = res.Revision
 		case o.Kind == shard.KindDeleteIfPresent && res.Results[i].Revision != 0:
@@ -250,7 +261,7 @@ func comparesOn(compares []shard.Compare, key string) (cs []shard.Compare) {
 // also reads a compared key, the read shows what the compare saw.
 func (h *History) checkBatches() error {
 	for _, c := range h.multiOps {
-		if c.Outcome != done || c.Command.Kind != shard.KindBatch {
+		if c.Outcome != done || c.Command.Kind != shard.KindBatch || c.addFailed() {
 			continue
 		}
 		ran := c.Command.Then

@@ -22,7 +22,8 @@ type version struct {
 	revision shard.Revision
 	found    bool
 	value    string
-	meta     shard.KeyMeta // as storage.VersionHeader has it
+	meta     shard.KeyMeta  // as storage.VersionHeader has it
+	attached shard.Revision // likewise its AttachRevision
 	// marker is not 0 if this is the marker of an operation that changed nothing; marker is its
 	// revision. revision and found then describe the version that the operation saw, and value is
 	// empty.
@@ -39,7 +40,7 @@ func (v version) ownRevision() shard.Revision {
 
 // asRead returns what the history records of a version that was read.
 func (v version) asRead() version {
-	v.meta = shard.KeyMeta{}
+	v.meta, v.attached = shard.KeyMeta{}, 0
 	return v
 }
 
@@ -142,6 +143,13 @@ func (m *model) batch(c *shard.Command, rev shard.Revision) modelResult {
 		switch o.Kind {
 		case shard.KindPut:
 			out.changes[string(o.Key)] = version{revision: rev, found: true, value: string(o.Value), meta: m.get(string(o.Key), rev-1).meta.AfterPut(rev, o.Lease)}
+		case shard.KindAdd:
+			if res = m.add(o, rev, &out); res.Revision == 0 {
+				return failedAdd(out.result.Found, ops, i, res)
+			}
+			if c.DeletesAll() { // its caller reads the sum
+				res = shard.Result{Revision: rev}
+			}
 		case shard.KindDelete:
 			out.changes[string(o.Key)] = version{revision: rev}
 		case shard.KindDeleteAll:
@@ -154,7 +162,7 @@ func (m *model) batch(c *shard.Command, rev shard.Revision) modelResult {
 			}
 		case shard.KindDeleteLeased:
 			res = shard.Result{}
-			if v := m.get(string(o.Key), rev-1); v.meta.Lease == o.Lease && v.revision <= o.Revision {
+			if v := m.get(string(o.Key), rev-1); v.meta.Lease == o.Lease && v.attachedAt() <= o.Revision {
 				out.changes[string(o.Key)], res = version{revision: rev}, shard.Result{Revision: rev, Count: 1}
 			}
 		default:
@@ -180,7 +188,7 @@ func (m *model) batch(c *shard.Command, rev shard.Revision) modelResult {
 func (m *model) deleteAll(o *shard.BatchOp, rev shard.Revision, out *modelResult) {
 	for _, key := range m.keysIn(spanOf(o)) {
 		v := m.get(key, rev-1)
-		if v.found && !out.changesKey(key) && (o.Lease == 0 || v.meta.Lease == o.Lease && v.revision <= o.Revision) {
+		if v.found && !out.changesKey(key) && (o.Lease == 0 || v.meta.Lease == o.Lease && v.attachedAt() <= o.Revision) {
 			out.changes[key], out.swept = version{revision: rev}, append(out.swept, key)
 		}
 	}

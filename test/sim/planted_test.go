@@ -16,6 +16,11 @@ import (
 // wrongResult has what the checks say of an operation that saw or did the wrong thing.
 const wrongResult = "a result is none of|not linearizable|do not follow real time|contradicts the logs|has an unexpected result|another result than|no interval is left|took effect"
 
+// wrongOutcome also has what they say of a transaction whose shards do not agree.
+const wrongOutcome = wrongResult + "|has wrong versions|an add of a decided transaction fails"
+
+const failedAddWritesNothing = "a failed add writes nothing"
+
 const tooNew = "an operation of cluster version"
 
 const secondCluster = "has identity|have founded a cluster|has got the ID"
@@ -103,6 +108,17 @@ var plantedBugs = []struct {
 	{planted.PartsIgnoredAtApply, 20, "transactions are in one order", "has wrong versions|" + wrongResult, "", ""},
 	{planted.ReadsIgnoreParts, 40, "histories are linearizable", wrongResult, "", ""},
 	{planted.SnapshotWithoutParts, 40, "everything converges once healed", "differs at index|differs from its leader's|has 0 leaders|not converged|has result revision|" + wrongResult, "", ""},
+	{planted.AddWraps, 10, "an add is exact", wrongResult, "", "AddsWhileShardsChange"},
+	{planted.AddRepeatedOnLatest, 10, "a retry is told the same", wrongResult + "|reaches a caller", "", "AddsWhileShardsChange"},
+	{planted.AddDropsLease, 10, "a counter keeps its lease", wrongResult, "", "AddsWhileShardsChange"},
+	{planted.AddAttachesKey, 10, "no key outlives its lease", "outlives its lease|does not delete it|" + wrongResult, "", "AddsWhileShardsChange"},
+	{planted.FailedAddKeepsWrites, 10, failedAddWritesNothing, wrongResult, "", "AddsWhileShardsChange"},
+	{planted.FailedAddOfPartIgnored, 10, failedAddWritesNothing, wrongOutcome, "", "AddsWhileShardsChange"},
+	{planted.PartWritesBesideFailedAdd, 10, failedAddWritesNothing, wrongOutcome, "", "AddsWhileShardsChange"},
+	{planted.FenceOmitsFailedAdd, 10, failedAddWritesNothing, wrongOutcome, "", "FailedAddLosesItsLeader"},
+	{planted.AddFailsInIdleList, 10, "only the chosen list counts", wrongOutcome, "", "AddsWhileShardsChange"},
+	{planted.LargeRetryOmitsFailedAdd, 10, "a retry is told the same", "a retry is not told", "", "FailedAddLosesItsLeader"},
+	{planted.AddsConflict, 10, "adds do not conflict", "reaches a caller: another transaction", "", "AddsWhileShardsChange"},
 	{planted.GuardIgnoresEarlierWrite, 20, "a compare holds where its write lands", wrongResult + "|has wrong versions", "", "GuardsOfFewKeys"},
 	{planted.FailureAtLastRevision, 20, "a failed compare is in real-time order", "do not follow real time|" + wrongResult, "", ""},
 	{planted.PreviousKeptOverEntries, 20, "a compare holds where its write lands", wrongResult + "|has wrong versions", "", ""},
@@ -335,6 +351,7 @@ var pendingBugs = map[planted.Bug]string{
 	planted.ChildIDNotReserved:          "a round is one step of a run, and a node has one worker; raftgroup's tests cover it",
 	planted.ChildSpanNotReserved:        "from one round to the next; replica's tests cover it",
 	planted.SystemScan:                  nativeRightsTests,
+	planted.AddUnread:                   nativeRightsTests,
 	planted.DeleteRangeUnread:           nativeRightsTests,
 	planted.ElseUnchecked:               nativeRightsTests,
 	planted.SessionTaken:                nativeRightsTests,

@@ -60,6 +60,9 @@ type Config struct {
 	// NodeWatches adds watches that nodes serve, with the values of their own replicas.
 	NodeWatches bool
 
+	// Adds lets the clients add to counters, besides their other operations.
+	Adds bool
+
 	// Relays lets the nodes connect through a third where a link is blocked.
 	Relays bool
 	// FiveReplicas raises the number of replicas even if no node is spare then. It is for random faults; see raiseReplicas.
@@ -312,7 +315,7 @@ func newRunOn(loop *Loop, cfg Config) (*run, error) {
 		workload.Keys, workload.ValueBytes = wideKeys, min(workload.ValueBytes, 300)
 		workload.Think = max(workload.Think, 200*time.Millisecond) // or few keys would keep their lease
 	}
-	workload.nodeWatches = cfg.NodeWatches
+	workload.nodeWatches, workload.adds = cfg.NodeWatches, cfg.Adds
 	if workload.Watchers > 0 {
 		r.cluster.feedBytes = []int{0, 200, 4000}[r.loop.rand.IntN(3)]
 		r.cluster.net.eventsRefusedPerMille = []int{0, 0, 30}[r.loop.rand.IntN(3)]

@@ -53,6 +53,7 @@ var upgradeScenarios = map[string]upgradeScenario{
 	"BundlesThroughUpgrade": {bundlesThroughUpgrade, func(cfg *Config) {
 		cfg.Workload.Keys, cfg.Workload.Transactions, cfg.Workload.Watchers = 24, 20, 1
 	}},
+	"AddsThroughUpgrade":          {addsThroughUpgrade, func(cfg *Config) { cfg.Adds = true }},
 	"TokensThroughUpgrade":        {tokensThroughUpgrade, withMembers(3, 1)},
 	"RecordFollowsMigratedStores": {script: recordFollowsMigratedStores},
 	"GoesBackDuringFinalize":      {script: goesBackDuringFinalize},

@@ -41,6 +41,8 @@ type Workload struct {
 	Fragments                           int // answers of watches that end within a revision
 	RefusedFull                         int // because of a full disk
 	RevisionReads, Compacted            int // reads at a revision: answered, and refused as below the GC threshold
+
+	Adds AddCounts
 }
 
 // workloadClient is one client core and its operations in flight. Clients have different habits:
@@ -73,7 +75,7 @@ type WorkloadConfig struct {
 	Transactions      int           // share of batches on keys of any shards in all operations, in percent
 	LeaseInterval     time.Duration // longest pause between two commands of a client about leases; 0: no leases
 	Watchers          int           // of one client at a time
-	nodeWatches       bool          // see Config
+	nodeWatches, adds bool          // see Config
 	// LargeDeleteInterval is the longest pause between two large deletes of any clients; 0: none.
 	LargeDeleteInterval time.Duration
 	// LongBatches is the number of batches with more than shard.BatchOpsMax elements.
@@ -169,6 +171,9 @@ func (wc *workloadClient) start() {
 	}
 	if wc.workload.cfg.LeaseInterval > 0 {
 		wc.scheduleLeaseOp()
+	}
+	if wc.workload.cfg.adds {
+		wc.scheduleAdd()
 	}
 }
 
@@ -389,7 +394,7 @@ func (wc *workloadClient) do(cmd shard.Command, options router.Options, cancelAt
 	if cmd.Kind == shard.KindCompact {
 		ck.compaction.requested = max(ck.compaction.requested, cmd.Revision)
 	}
-	before, began := ck.compaction.answered, ck.loop.fastestNow()
+	before, began, active := ck.compaction.answered, ck.loop.fastestNow(), ck.versions.active
 	cancel := wc.core.DoWith(cmd, options, func(res shard.Result, err error) {
 		if returned {
 			wc.workload.cluster.checker.Fail("an operation of client %d returned twice: %+v", wc.id, cmd)
@@ -399,7 +404,7 @@ func (wc *workloadClient) do(cmd shard.Command, options router.Options, cancelAt
 		wc.running--
 		wc.workload.Operations++
 		restoring := wc.atNode && errors.Is(err, shard.ErrRestoring) // see router.Config.RestoringIsFinal
-		if !restoring && !ck.isTimeoutOfFastClock(began, err) {
+		if !restoring && !ck.isTimeoutOfFastClock(began, err) && !isRefusedAsEarly(&cmd, active, err) {
 			wc.workload.checkCallerError(&cmd, err)
 		}
 		ck.checkOracleAnswer(before, &cmd, &res, err)

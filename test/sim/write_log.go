@@ -64,6 +64,7 @@ type loggedWrite struct {
 	kind     shard.Kind
 	result   *loggedResult // of a batch or a delete-range
 	removed  []string      // keys that a delete-range removed
+	changes  map[string]version
 }
 
 // loggedResult is the result of a batch or a delete-range in a log.
@@ -77,18 +78,14 @@ func (e *loggedWrite) String() string {
 }
 
 // multiOpName returns a name for a batch or a delete-range that no other operation has: a value
-// that it writes, the key of its last compare, or the start of its range. The workload makes all
+// that it writes or adds, the key of its last compare, or the start of its range. The workload makes all
 // of them unique in a run.
 func multiOpName(c *shard.Command) string {
 	if c.Kind == shard.KindDeleteRange {
 		return "range " + string(c.Start)
 	}
-	for _, ops := range [...][]shard.BatchOp{c.Then, c.Else} {
-		for i := range ops {
-			if ops[i].Kind == shard.KindPut {
-				return "value " + string(ops[i].Value)
-			}
-		}
+	if names := putNames(c); len(names) > 0 {
+		return names[0]
 	}
 	if len(c.Compares) == 0 && c.DeletesAll() && !c.DeletesLeased() {
 		return "range " + string(c.RoutingKey())
@@ -299,6 +296,7 @@ func (l *writeLog) add(write *loggedWrite, c *shard.Command, changes map[string]
 	if err := l.recordRevision(write, write.revision); err != nil {
 		return err
 	}
+	write.changes = changes
 	switch c.Kind {
 	case shard.KindDelete:
 		l.deletes[string(c.Key)] = append(l.deletes[string(c.Key)], write.revision)
@@ -322,9 +320,14 @@ func (l *writeLog) add(write *loggedWrite, c *shard.Command, changes map[string]
 	return nil
 }
 
-// sameResult reports whether two results of a batch or a delete-range are equal.
+// sameResult reports whether two results of a batch or a delete-range are equal. Which of the failed compares they name
+// depends on the shards and on the cluster version, and does not count.
 func sameResult(a, b *shard.Result) bool {
-	return bytes.Equal(shard.AppendResponse(nil, &shard.Response{Result: *a}), shard.AppendResponse(nil, &shard.Response{Result: *b}))
+	encode := func(res shard.Result) []byte {
+		res.FailedKey = nil
+		return shard.AppendResponse(nil, &shard.Response{Result: res})
+	}
+	return bytes.Equal(encode(*a), encode(*b))
 }
 
 func formatResult(r *shard.Result) string {

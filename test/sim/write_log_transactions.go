@@ -46,12 +46,15 @@ func (x *loggedTransactions) register(c *shard.Command) {
 	}
 }
 
-// putNames returns the values that a batch puts. They are unique in a run.
+// putNames returns the values that a batch puts or adds. They are unique in a run.
 func putNames(c *shard.Command) (names []string) {
 	for _, ops := range [...][]shard.BatchOp{c.Then, c.Else} {
 		for i := range ops {
-			if ops[i].Kind == shard.KindPut {
+			switch ops[i].Kind {
+			case shard.KindPut:
 				names = append(names, "value "+string(ops[i].Value))
+			case shard.KindAdd:
+				names = append(names, fmt.Sprint("delta ", ops[i].Delta))
 			}
 		}
 	}
@@ -107,6 +110,9 @@ func (l *writeLog) applyTransaction(position loggedOpPosition, h *machine.Header
 			return nil
 		case (c.Revision != 0) != (d != nil), d != nil && (c.Revision != d.Revision || c.Transaction.Held != d.Held):
 			return fmt.Errorf("shard %d ends its part of attempt %v at revision %d, compares held: %v; the decision is %+v", position.shard, attempt, c.Revision, c.Transaction.Held, d)
+		case d != nil && c.Transaction.AddFails.In(d.Held) != d.AddFailed:
+			return fmt.Errorf("the end of a part in shard %d contradicts the logs: adds fail in %+v, and the decision is %+v",
+				position.shard, c.Transaction.AddFails, d)
 		}
 		delete(l.transactions.open, part)
 		l.lastRevision[position.shard] = max(l.lastRevision[position.shard], c.Revision)
@@ -138,7 +144,8 @@ func (l *writeLog) applyDecision(position loggedOpPosition, h *machine.Header, c
 	if res.Found != want.result.Found {
 		return fmt.Errorf("%v has an unexpected result: its compares held: %v, not %v: %s", write, res.Found, want.result.Found, formatCompares(batch.Compares))
 	}
-	l.transactions.decided[c.Transaction.Attempt] = &shard.Decision{Revision: h.Revision, Held: res.Found}
+	l.transactions.decided[c.Transaction.Attempt] = &shard.Decision{Revision: h.Revision, Held: res.Found,
+		AddFailed: shard.FailedAdd(want.result.Results) >= 0}
 	write.result = &loggedResult{Result: want.result}
 	name := multiOpName(batch)
 	if batch.DeletesAll() {

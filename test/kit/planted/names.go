@@ -28,6 +28,18 @@ const (
 	ProposedInLaterTerm         Bug = "proposed in a later term than the allocation's"
 	TombstoneCollectedFirst     Bug = "tombstone collected before what it shadows"
 	NoMarkerForNoOp             Bug = "no marker for an operation that changed nothing"
+	AddWraps                    Bug = "add-wraps: an overflow is not checked"
+	AddRepeatedOnLatest         Bug = "add-retry: the sum is computed again on the latest state"
+	AddDropsLease               Bug = "add-lease: a sum has no lease"
+	AddAttachesKey              Bug = "add-attaches: a sum counts as a new put with the lease"
+	FailedAddKeepsWrites        Bug = "add-partly: the writes before a failed add count"
+	FailedAddOfPartIgnored      Bug = "add-elsewhere: the decision ignores a failure in another shard"
+	PartWritesBesideFailedAdd   Bug = "add-part: a part writes although an add has failed"
+	FenceOmitsFailedAdd         Bug = "add-fence: a shard that asks is not told of the failure"
+	AddFailsInIdleList          Bug = "add-idle: an add fails in the list that is not chosen"
+	LargeRetryOmitsFailedAdd    Bug = "add-large: the retry of a large batch is not told of the failure"
+	AddsConflict                Bug = "add-conflict: a batch with adds gives up when it meets another"
+	AddUnread                   Bug = "add-rights: an add needs no read"
 	RetryGuardedByLeader        Bug = "guard-retry: the leader evaluates a marked attempt"
 	GuardIgnoresEarlierWrite    Bug = "guard-same-key: earlier write of the entry ignored"
 	RetryScreened               Bug = "screen-retry: the leader screens a marked attempt"
@@ -415,6 +427,8 @@ func Bugs() []Bug {
 		NobodyResigns, AllResign, UnsupportedLeaderStays, NobodySlow, AllSlow, LaggardTakesOver,
 		ResolveBelowLastRevision, ResolveOfReadsForgotten, PartReadsNotBlocked, PartsIgnoredAtApply, DecideIgnoresParts, FenceIgnored, FenceNotCopied, DecisionForgottenEarly, NoMarkerForDecision, DecideWithoutLookup, PrepareWithoutLookup, PartsEndedUndetermined, AttemptIDKept, PrepareEvaluatedAnew, ReadsIgnoreParts, ReadsAtRevisionIgnoreParts, FollowersIgnoreParts, PartsNotedAfterView, ScanWaitsForPageOnly, SnapshotWithoutParts, SplitWithParts, SplitWithDecisions, GCThresholdPassesParts, DigestPassesParts, NobodyGivesWay,
 		DirectoryNotCleaned,
+		AddWraps, AddRepeatedOnLatest, AddDropsLease, AddAttachesKey, FailedAddKeepsWrites, FailedAddOfPartIgnored,
+		PartWritesBesideFailedAdd, FenceOmitsFailedAdd, AddFailsInIdleList, LargeRetryOmitsFailedAdd, AddsConflict, AddUnread,
 		SweepAborted, CursorIgnored, FreedBeforeStep, WaitRestarted, LeasedKeyFree,
 		OpenEndAsKey, EtcdPrevKV, EtcdNestedTxn, LockUnchecked, ChargedBeforeCheck,
 		RoleByHeader, WatchSurvives, TokenOutlivesPassword, CacheBeforeBucket,

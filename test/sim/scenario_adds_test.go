@@ -1,0 +1,71 @@
+package sim
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
+)
+
+// The random seeds check adds under all faults. These scenarios have many more of them in less time.
+var addScenarios = addScripts(map[string]scripted{
+	"AddsWhileShardsChange": {addsWhileShardsChange, func(cfg *Config) {
+		cfg.Adds, cfg.Workload.Clients, cfg.Workload.Watchers = true, 4, 1
+		cfg.Workload.LeaseInterval = 50 * time.Millisecond
+	}},
+	"FailedAddLosesItsLeader": {failedAddLosesItsLeader, noLoad},
+})
+
+func TestAddScenarios(t *testing.T) {
+	cputest.Long(t)
+	runScripts(t, addScenarios)
+}
+
+// addsWhileShardsChange brings the counters into one shard and separates them again, while responses are lost.
+func addsWhileShardsChange(s *Script) {
+	w, c := s.run.workload, s.run.cluster
+	s.Every(40*time.Millisecond, func() { s.run.nemesis.breakStreams() })
+	s.Sleep(2 * time.Second)
+	var borders [][]byte
+	for d := c.descriptorOf(w.keys[0]); d.Span.End[0] == shard.UserKeyspace; d = c.descriptorOf(d.Span.End) {
+		borders = append(borders, d.Span.End)
+	}
+	for _, change := range []func([]byte){s.Merge, s.Split} {
+		for _, border := range borders {
+			change(border)
+			s.Sleep(300 * time.Millisecond)
+		}
+	}
+	s.Require(len(borders) > 0 && w.Adds.Added > 20 && w.Adds.Failed > 0, "%d borders, adds: %+v", len(borders), w.Adds)
+}
+
+// failedAddLosesItsLeader crashes the leader that has decided a large batch whose add fails. The other shards ask for the
+// decision, and must not delete. The client sends the batch again, and must learn of the failure.
+func failedAddLosesItsLeader(s *Script) {
+	w := s.run.workload
+	s.Fill(shard.UserSpan())
+	s.Sleep(time.Second) // the parts of that batch end
+	cmd := w.largeDelete(shard.Span{Start: w.keys[1], End: shard.UserSpan().End})
+	cmd.Then = slices.Insert(cmd.Then, 0, shard.BatchOp{Kind: shard.KindAdd, Key: w.keys[0], Delta: 1})
+	w.clients[0].retries = 0 // the default
+	c := w.clients[0].runMultiOp(cmd, patientTimeout, 0, func() {})
+	leader := s.UntilApplied(shard.KindDecide, nil)
+	leader.Crash(false, 50*time.Millisecond)
+	s.run.nemesis.restartAfter(leader, 3*time.Second)
+	s.Until("the batch returns", func() bool { return c.Outcome != pending })
+	s.Require(c.addFailed(), "a retry is not told that the add has failed: %v", c)
+}
+
+// addsThroughUpgrade has the clients add from the start. No add succeeds before the finalization.
+func addsThroughUpgrade(u upgrade) {
+	w := u.run.workload
+	u.roll(newBinary, u.nodes...)
+	add := shard.Command{Kind: shard.KindBatch, Then: []shard.BatchOp{{Kind: shard.KindAdd, Key: w.keys[0], Delta: 1}}}
+	early := w.clients[0].runMultiOp(add, 10*time.Second, 0, func() {})
+	u.Until("the early add returns", func() bool { return early.Outcome != pending })
+	u.Require(early.Outcome == refused && w.Adds == AddCounts{}, "before the finalization: %v, %+v", early, w.Adds)
+	u.finalize()
+	u.Until("adds succeed", func() bool { return w.Adds.Added > 10 })
+}
