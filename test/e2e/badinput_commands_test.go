@@ -32,6 +32,8 @@ func badCommands() (cases []badInput) {
 		command(notFound, "kv get absent", "absent"),
 		command(usage, "kv scan b a", "END is before START"),
 		command(usage, "kv del-range b a", "END is before START"),
+		command(usage, "kv add kept x", "whole number"),
+		command(failed, "kv add kept", "not a counter"),
 		command(usage, "kv cas kept x", "condition"),
 		command(usage, "kv cas kept x --if-absent --if-value y", "one condition"),
 		command(failed, "kv cas kept x --if-absent"),

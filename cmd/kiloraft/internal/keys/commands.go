@@ -10,8 +10,9 @@ import (
 func Commands(cc *cli.Context) []*cobra.Command {
 	return []*cobra.Command{
 		cli.Group("kv", "Read and write keys",
-			kvPutCommand(cc), kvGetCommand(cc), kvDelCommand(cc), kvEditCommand(cc), kvCasCommand(cc), kvScanCommand(cc),
-			kvLsCommand(cc), kvHistoryCommand(cc), kvDelRangeCommand(cc), kvExportCommand(cc), kvImportCommand(cc)),
+			kvPutCommand(cc), kvGetCommand(cc), kvDelCommand(cc), kvEditCommand(cc), kvCasCommand(cc), kvAddCommand(cc),
+			kvScanCommand(cc), kvLsCommand(cc), kvHistoryCommand(cc), kvDelRangeCommand(cc), kvExportCommand(cc),
+			kvImportCommand(cc)),
 		txnCommand(cc),
 		watchCommand(cc),
 		cli.Group("lease", "Grant, renew and revoke leases",

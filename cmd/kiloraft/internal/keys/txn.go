@@ -30,6 +30,7 @@ const txnForm = `  if
     delete old
     scan queue/ .. queue0 limit 10  # other options: reverse, keys-only
     del-range tmp/ .. tmp0
+    add stock/17 -1                 # as kv add does
   else
     get account/1`
 
@@ -45,7 +46,8 @@ const txnJSONForm = `  {"if": [
     {"kind": "get", "key": "account/3"},
     {"kind": "delete", "key": "old"},
     {"kind": "scan", "start": "queue/", "end": "queue0", "limit": 10},
-    {"kind": "del-range", "start": "tmp/", "end": "tmp0"}
+    {"kind": "del-range", "start": "tmp/", "end": "tmp0"},
+    {"kind": "add", "key": "stock/17", "delta": -1}
   ], "else": [
     {"kind": "get", "key": "account/1"}
   ]}`
@@ -72,7 +74,7 @@ func txnCommand(cc *cli.Context) *cobra.Command {
 			"For example:\n\n" +
 			txnJSONForm + "\n\n" +
 			"If a condition is not met and there are no \"else\" operations, nothing is written and the exit " +
-			"code is 1.",
+			"code is 1. The same applies if an add overflows, or finds a value that is not a counter.",
 		Example: `  printf '%s\n' then 'put a/1 7' 'put a/2 3' 'scan a/ .. a0' | kiloraft txn
   printf '%s\n' if 'a/1 = 7' then 'put a/1 8' else 'get a/1' | kiloraft txn`,
 		Args: cli.ArgumentNames(0, "FILE"),
@@ -155,6 +157,11 @@ type txnScanRecord struct {
 	More  bool   `json:"more"` // the range has more keys than the limit
 }
 
+type txnAddRecord struct {
+	txnKeyRecord
+	Sum int64 `json:"sum"`
+}
+
 type txnDelRangeRecord struct {
 	Kind    string `json:"kind"`
 	Start   string `json:"start"`
@@ -177,6 +184,8 @@ func newTxnResultRecord(o *client.BatchOp, r *client.OpResult) any {
 		return txnDelRangeRecord{"del-range", key, end, r.Deleted}
 	case shard.KindDelete:
 		return txnKeyRecord{"delete", key}
+	case shard.KindAdd:
+		return txnAddRecord{txnKeyRecord{"add", key}, r.Sum}
 	}
 	return txnKeyRecord{"put", key}
 }
@@ -216,6 +225,8 @@ func writeTxnResult(cc *cli.Context, w io.Writer, o *client.BatchOp, r *client.O
 		line = "put " + txnKeyText(o.Key)
 	case shard.KindDelete:
 		line = "delete " + txnKeyText(o.Key)
+	case shard.KindAdd:
+		line = fmt.Sprintf("add %s %d = %d", txnKeyText(o.Key), o.Delta, r.Sum)
 	case shard.KindGet:
 		line = "get " + txnKeyText(o.Key) + " absent"
 		if r.Revision != 0 {

@@ -169,6 +169,19 @@ func txnOperationOf(kind string, element jsontext.Value) (client.BatchOp, error)
 			return client.GetOp(key), err
 		}
 		return client.DeleteOp(key), err
+	case "add":
+		var x struct {
+			txnKeyRecord
+			Delta *int64 `json:"delta"`
+		}
+		if err := unmarshalStrictly(element, &x); err != nil {
+			return client.BatchOp{}, err
+		}
+		if x.Delta == nil {
+			return client.BatchOp{}, errors.New("delta is missing")
+		}
+		key, err := txnKey(x.Key)
+		return client.AddOp(key, *x.Delta), err
 	case "scan":
 		var x struct {
 			txnRangeInput
@@ -194,7 +207,7 @@ func txnOperationOf(kind string, element jsontext.Value) (client.BatchOp, error)
 		r, err := x.keyRange()
 		return client.DeleteRangeOp(r.start, r.end), err
 	}
-	return client.BatchOp{}, fmt.Errorf("kind is %q and must be put, get, delete, scan or del-range", kind)
+	return client.BatchOp{}, fmt.Errorf("kind is %q and must be put, get, delete, scan, del-range or add", kind)
 }
 
 // txnKeyAndValue returns the key and the value of an element that has nothing else.

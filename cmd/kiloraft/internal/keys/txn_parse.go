@@ -202,13 +202,14 @@ func newTxnCompare(words []txnWord) (c client.Compare, err error) {
 }
 
 // txnOperationForms are the operations in the order of the help.
-var txnOperationForms = []string{"put KEY VALUE", "get KEY", "delete KEY", "scan START .. END [limit N] [reverse] [keys-only]", "del-range START .. END"}
+var txnOperationForms = []string{"put KEY VALUE", "get KEY", "delete KEY",
+	"scan START .. END [limit N] [reverse] [keys-only]", "del-range START .. END", "add KEY DELTA"}
 
 // newTxnOperation returns the operation that a line says.
 func newTxnOperation(line []txnWord) (client.BatchOp, error) {
 	form := slices.IndexFunc(txnOperationForms, func(form string) bool { return line[0].is(strings.Fields(form)[0]) })
 	if form < 0 {
-		return client.BatchOp{}, fmt.Errorf("%q is no operation; there are put, get, delete, scan and del-range", line[0].text)
+		return client.BatchOp{}, fmt.Errorf("%q is no operation; there are put, get, delete, scan, del-range and add", line[0].text)
 	}
 	name, arguments := line[0].text, line[1:]
 	switch {
@@ -228,6 +229,9 @@ func newTxnOperation(line []txnWord) (client.BatchOp, error) {
 		return client.GetOp(key), nil
 	case name == "delete":
 		return client.DeleteOp(key), nil
+	case name == "add":
+		delta, err := parseDelta(arguments[1].text)
+		return client.AddOp(key, delta), err
 	}
 	value, err := arguments[1].value()
 	return client.PutOp(key, value), err

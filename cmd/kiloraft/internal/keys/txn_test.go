@@ -33,7 +33,7 @@ func TestTxnHelpShowsOneBatchTwice(t *testing.T) {
 			client.Unchanged([]byte("queue/"), []byte("queue0"), 4711),
 		},
 		Then: []client.BatchOp{client.PutOp([]byte("account/1"), []byte("7")), client.GetOp([]byte("account/3")), client.DeleteOp([]byte("old")),
-			scan, client.DeleteRangeOp([]byte("tmp/"), []byte("tmp0"))},
+			scan, client.DeleteRangeOp([]byte("tmp/"), []byte("tmp0")), client.AddOp([]byte("stock/17"), -1)},
 		Else: []client.BatchOp{client.GetOp([]byte("account/1"))},
 	}
 	for _, form := range []string{txnForm, strings.ReplaceAll(txnForm, "\n", "\r\n"), txnJSONForm} {
@@ -111,7 +111,7 @@ func TestParseTxnRefusals(t *testing.T) {
 		{"then\nput a", "line 2: put has 1 argument; write put KEY VALUE"},
 		{"then\nput a b c", "line 2: put has 3 arguments; write put KEY VALUE, with double quotes around what has spaces"},
 		{"then\ndelete a .. b", "line 2: delete has 3 arguments; write delete KEY"},
-		{"then\ndel a", `line 2: "del" is no operation; there are put, get, delete, scan and del-range`},
+		{"then\ndel a", `line 2: "del" is no operation; there are put, get, delete, scan, del-range and add`},
 		{"then\n\"put\" a b", `line 2: "put" is no operation`},
 		{"then\nput \"\" b", "line 2: key is empty"},
 		{"then\nput " + strings.Repeat("k", shard.KeyBytesMax+1) + " b", "line 2: key has 8,193 bytes, the limit is 8,192"},
