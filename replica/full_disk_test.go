@@ -130,3 +130,24 @@ func TestWhichNodesCountAsFull(t *testing.T) {
 		}
 	}
 }
+
+// An add counts as the put of its sum: it may update a counter, and not create one.
+func TestAddsOnAFullDisk(t *testing.T) {
+	h, _, g := newTestShard(t)
+	h.write(g, "\x02k", "9")
+	h.store.Disks().Set(map[shard.NodeID]DiskLevel{1: DiskFull})
+	add := func(key string) shard.Command {
+		return shard.Command{Kind: shard.KindBatch, Then: []shard.BatchOp{{Kind: shard.KindAdd, Key: []byte(key), Delta: 1}}}
+	}
+	a := h.send(target(7), add("\x02j"))
+	if h.env.Drain(); !errors.As(a.Err, new(*shard.DiskFullError)) {
+		t.Errorf("a new counter: %v", a.Err)
+	}
+	a = h.send(target(7), add("\x02k"))
+	h.env.Drain()
+	g.apply(t)
+	if p := a.response(t); p.Err != nil || string(p.Result.Results[0].Value) != "10" {
+		t.Errorf("an existing counter: %+v", p)
+	}
+	h.checkIdle()
+}

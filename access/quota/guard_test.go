@@ -29,6 +29,7 @@ func TestGuardRefusesOnlyPuts(t *testing.T) {
 		"the first list":         {shard.Command{Kind: shard.KindBatch, Then: []shard.BatchOp{op(shard.KindPut, "a"), op(shard.KindPut, "t/k")}}, byKeys},
 		"the second list":        {shard.Command{Kind: shard.KindBatch, Else: []shard.BatchOp{op(shard.KindPut, "t/k")}}, byKeys},
 		"a share":                {shard.Command{Kind: shard.KindPrepare, Then: []shard.BatchOp{op(shard.KindPut, "t/k")}}, byKeys},
+		"an add":                 {shard.Command{Kind: shard.KindBatch, Then: []shard.BatchOp{op(shard.KindAdd, "t/k")}}, byKeys},
 
 		"before the prefix":     {command: single(shard.KindPut, "t")},
 		"behind the prefix":     {command: single(shard.KindPut, "t0")},

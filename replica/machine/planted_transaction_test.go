@@ -18,6 +18,7 @@ func TestPlantedBugsOfTransactions(t *testing.T) {
 		{Bug: planted.PartsIgnoredAtApply, Test: TestMarkerBesideAPart},
 		{Bug: planted.DecideIgnoresParts, Test: TestDecide},
 		{Bug: planted.FenceIgnored, Test: TestLateDecideAfterFence},
+		{Bug: planted.FenceOmitsFailedAdd, Test: TestTransactionWhoseAddFails},
 		{Bug: planted.FenceNotCopied, Test: TestFenceSurvivesSplit},
 		{Bug: planted.NoMarkerForDecision, Test: TestDecidedWithNothingToWrite},
 		{Bug: planted.DecideWithoutLookup, Test: TestBatchRepeatedAsTransaction},

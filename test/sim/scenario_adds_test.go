@@ -41,7 +41,7 @@ func addsWhileShardsChange(s *Script) {
 	s.Require(len(borders) > 0 && w.Adds.Added > 20 && w.Adds.Failed > 0, "%d borders, adds: %+v", len(borders), w.Adds)
 }
 
-// failedAddLosesItsLeader crashes the leader that has decided a large batch whose add fails. The other shards ask for the
+// failedAddLosesItsLeader crashes the leader that has decided a large batch whose add fails. The other shards learn the
 // decision, and must not delete. The client sends the batch again, and must learn of the failure.
 func failedAddLosesItsLeader(s *Script) {
 	w := s.run.workload
