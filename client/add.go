@@ -18,6 +18,9 @@ type CounterError = shard.CounterError
 
 // AddOp adds delta to a counter, as Client.Add does. Its OpResult has the Sum. If it fails, the batch writes nothing and
 // returns a CounterError. An add in the list that is not carried out cannot fail.
+//
+// A batch over several shards is decided in the shard of its first add, where it holds no key. Counters in other shards
+// are held until the commit, so put the busiest counter first.
 func AddOp(key []byte, delta int64) BatchOp {
 	return BatchOp{Kind: shard.KindAdd, Key: key, Delta: delta}
 }

@@ -14,7 +14,8 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// A transaction is a batch whose keys lie in several shards. Its anchor is the first key that it may write.
+// A transaction is a batch whose keys lie in several shards. Its anchor is its first counter, or else the first
+// key that it may write.
 //
 // # The simple case
 //
@@ -71,7 +72,8 @@ import (
 type transaction struct {
 	w          *write // answers the caller, and becomes the decision
 	batch      shard.Command
-	large      bool // transaction_large.go
+	anchor     []byte // finding it takes a pass over the batch
+	large      bool   // transaction_large.go
 	began      time.Duration
 	conflicts  int    // attempts that had to give way
 	claim      *claim // of the attempt; may be nil
@@ -152,7 +154,7 @@ func (s *Store) do(c *shard.Command, timeout time.Duration, done func(shard.Resu
 // beginTransaction carries out a batch that lies in several shards, or is large.
 func (s *Store) beginTransaction(w *write, c *shard.Command) {
 	s.stats.transactionsRunning.Add(1)
-	t := &transaction{w: w, batch: *c, large: c.DeletesAll()}
+	t := &transaction{w: w, batch: *c, anchor: c.RoutingKey(), large: c.DeletesAll()}
 	w.transaction = t
 	t.queued = crossShardBatch{store: s, stream: w.stream, id: w.id, run: t.admitted,
 		refuse: func() { w.finish(shard.Response{Err: shard.ErrBusy}) }}
@@ -229,7 +231,7 @@ func ageOf(batch *shard.Command, first shard.AttemptID) shard.AttemptID {
 // prepareCommand returns the command that leaves a part. alone says that the attempt has no other.
 func (t *transaction) prepareCommand(share *shard.Share, alone bool) *shard.Command {
 	return &shard.Command{Kind: shard.KindPrepare, Compares: share.Compares, Then: share.Then, Else: share.Else,
-		Transaction: &shard.Transaction{Attempt: t.attempt, Age: t.age, Anchor: t.batch.RoutingKey(), Alone: alone, Op: t.batch.Op, StartRevision: t.batch.StartRevision, Retry: t.batch.Retry}}
+		Transaction: &shard.Transaction{Attempt: t.attempt, Age: t.age, Anchor: t.anchor, Alone: alone, Op: t.batch.Op, StartRevision: t.batch.StartRevision, Retry: t.batch.Retry}}
 }
 
 // keyOf returns the key by which commands reach the part of a share.

@@ -101,3 +101,20 @@ func TestBadAddsAreRefused(t *testing.T) {
 		}
 	}
 }
+
+// The share that has the anchor must have the same one, because the decision is routed and marked by it.
+func TestAddIsTheAnchor(t *testing.T) {
+	op := func(kind Kind, key string) BatchOp { return BatchOp{Kind: kind, Key: UserKey([]byte(key))} }
+	for want, c := range map[string]Command{
+		"m": {Then: []BatchOp{op(KindPut, "a"), op(KindPut, "n"), op(KindAdd, "m"), op(KindAdd, "b"), op(KindAdd, "l")}},
+		"n": {Then: []BatchOp{op(KindGet, "a"), op(KindPut, "n")}, Else: []BatchOp{op(KindAdd, "m")}},
+		"o": {Then: []BatchOp{op(KindGet, "n")}, Else: []BatchOp{op(KindDelete, "m"), op(KindAdd, "o")}},
+	} {
+		c.Kind = KindBatch
+		share := c.Share(Span{Start: UserKey([]byte("k")), End: UserSpan().End})
+		decision := Command{Kind: KindDecide, Then: share.Then, Else: share.Else}
+		if whole, own := FormatKey(c.RoutingKey()), FormatKey(decision.RoutingKey()); whole != want || own != want {
+			t.Errorf("the anchor is %q, and %q in its share; want %q", whole, own, want)
+		}
+	}
+}

@@ -189,12 +189,22 @@ func (c *Command) Within(s Span) bool {
 
 // anchor returns the first key that a batch may write: in Then, or in Else if that writes none. For a
 // batch that can only read it is the first key that it names.
+//
+// An add precedes the other writes of its list. The anchor's shard decides a transaction, and holds no part of it. So
+// transactions that share only a counter are pipelined there, instead of holding the counter one after the other.
 func (c *Command) anchor() []byte {
 	for _, ops := range [...][]BatchOp{c.Then, c.Else} {
+		var first *BatchOp
 		for i := range ops {
-			if ops[i].IsWrite() {
-				return ops[i].Key
+			switch o := &ops[i]; {
+			case o.Kind == KindAdd:
+				return o.Key
+			case first == nil && o.IsWrite():
+				first = o
 			}
+		}
+		if first != nil {
+			return first.Key
 		}
 	}
 	switch {

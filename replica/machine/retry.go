@@ -135,7 +135,7 @@ func (m *Machine) writeMarker(b *storage.Batch, rev shard.Revision, c *shard.Com
 	return nil
 }
 
-// markerKey returns the key for an operation's marker: the first that it may write, which
+// markerKey returns the key for an operation's marker: its anchor, which
 // findEarlierWrites looks at. It is the same for all attempts. For a range it is the start, which has no
 // value if the range has no key. It returns nil if the operation can only read.
 func markerKey(c *shard.Command) []byte {

@@ -271,7 +271,7 @@ func (l *writeLog) recordRevision(write *loggedWrite, rev shard.Revision) error 
 }
 
 // addNoOp records an operation that changed nothing. If it has a retry mark, it writes a marker to
-// the first key that it could have written, so later attempts get the same result.
+// its anchor, so later attempts get the same result.
 func (l *writeLog) addNoOp(write *loggedWrite, rev shard.Revision, c *shard.Command) error {
 	where := c.Start
 	for _, ops := range [...][]shard.BatchOp{c.Else, c.Then} {
@@ -279,6 +279,9 @@ func (l *writeLog) addNoOp(write *loggedWrite, rev shard.Revision, c *shard.Comm
 			if ops[i].Kind != shard.KindGet {
 				where = ops[i].Key
 			}
+		}
+		if i := slices.IndexFunc(ops, func(o shard.BatchOp) bool { return o.Kind == shard.KindAdd }); i >= 0 {
+			where = ops[i].Key
 		}
 	}
 	if !c.Retry || where == nil {
