@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/server"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/kit/clustertest"
 )
@@ -21,7 +22,8 @@ func BenchmarkPutBesideLongBatch(b *testing.B) {
 			for _, shards := range []int{1, 2, 15, 60, 127} {
 				for _, state := range []string{"new", "cached"} {
 					b.Run(fmt.Sprintf("keys=%d/nodes=%d/shards=%d/%s", keys, nodes, shards, state), func(b *testing.B) {
-						c := clustertest.Start(b, clustertest.Config{Nodes: nodes, Shards: 128})
+						c := clustertest.Start(b, clustertest.Config{Nodes: nodes, Shards: 128,
+							Change: func(node *server.Config) { node.MemoryBytes = 0 }}) // the default, not a test's
 						putBesideLongBatches(b, c.Client(), c.Client(), keys, shards, state == "cached")
 					})
 				}

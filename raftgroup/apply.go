@@ -21,6 +21,7 @@ type applyWork struct {
 	err      error
 
 	postponed []raftpb.Entry // wait for a dry run, and are no longer in msg
+	effort    Effort         // of the first of them
 
 	// The last membership change that this replica had proposed, if one was applied.
 	membershipDone func(error)
@@ -120,7 +121,8 @@ func (g *Group) applyEntry(r *round, b *storage.Batch, w *applyWork, e *raftpb.E
 	if err != nil {
 		return err
 	}
-	if g.needsDryRun(e.Index, ops) {
+	w.effort = g.effort(e.Index, ops)
+	if w.effort != Quick {
 		return errNeedsDryRun
 	}
 	for i := 0; ops.more(); i++ {

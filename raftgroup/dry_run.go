@@ -39,27 +39,38 @@ type DryRun interface {
 	Adopt() bool
 }
 
-// dryRunsPerWorker sizes the pool. A few long dry runs leave room for the short ones of other groups.
+// Effort classifies an operation by the time that it takes to apply.
+type Effort uint8
+
+// The efforts, in ascending order.
+const (
+	Quick   Effort = iota // it reads a few single keys
+	Long                  // it reads many single keys, but a bounded number
+	Walking               // it reads a range or the history of a key, which may take any time
+)
+
+// dryRunsPerWorker sizes the pool for walks. A few long dry runs leave room for the short ones of other groups.
+//
+// Long entries have a pool of their own, with one goroutine for each worker. A transaction brings such entries to many
+// groups at once. In the larger pool they would take all cores, and would return to their worker in one round.
 const dryRunsPerWorker = 4
 
 // errNeedsDryRun ends the entries of a turn before one of which nothing is applied yet.
 var errNeedsDryRun = errors.New("the entry needs a dry run")
 
-// needsDryRun reports whether an entry has a slow operation, and no dry run has covered it.
-func (g *Group) needsDryRun(index uint64, ops entryReader) bool {
+// effort returns the largest Effort of an entry's operations, or Quick if a dry run has covered the entry.
+func (g *Group) effort(index uint64, ops entryReader) (largest Effort) {
 	if index <= g.committed.dryRunUpTo {
-		return false
+		return Quick
 	}
-	for ops.more() {
+	for ops.more() && largest < Walking {
 		op, err := ops.next()
 		if err != nil {
-			return false // applyEntry reports it
+			return Quick // applyEntry reports it
 		}
-		if g.machine.NeedsDryRun(op) {
-			return true
-		}
+		largest = max(largest, g.machine.Effort(op))
 	}
-	return false
+	return largest
 }
 
 // postpone takes the entries from the i-th on out of the work.
@@ -76,7 +87,11 @@ func (g *Group) startDryRun(w *applyWork) {
 	g.addCommitted(&m)
 	g.committed.inDryRun = true
 	run, h := g.machine.NewDryRun(), g.host
-	h.dryRunQueue.Submit(func() {
+	queue := h.dryRunQueue
+	if w.effort == Long {
+		queue, entries = h.longRunQueue, entries[:1] // a later entry may walk
+	}
+	queue.Submit(func() {
 		h.dryRunning.RLock()
 		defer h.dryRunning.RUnlock()
 		if h.closed.Load() {

@@ -69,6 +69,22 @@ func TestEntriesAfterTheEndOfADryRunGetAnother(t *testing.T) {
 	c.mustAgree(5)
 }
 
+// The pool for long entries is small, so it must neither wait for walks nor make them.
+func TestLongEntriesDoNotShareThePoolOfWalks(t *testing.T) {
+	c, _, f := waitingAt(t, 74)
+	f.env.stuck = dryRunQueue
+	for _, op := range []string{"long=1", "long=2", "walk=1"} {
+		c.put(5, op)
+	}
+	c.runFor(3 * time.Second)
+	last, _ := f.group(5).log.LastIndex()
+	if applied := f.group(5).applied.Index; applied != last-1 {
+		t.Errorf("the follower has applied entry %d, and the walk is entry %d", applied, last)
+	}
+	f.env.unstick()
+	c.mustAgree(5)
+}
+
 func TestSnapshotDuringADryRun(t *testing.T) {
 	c, l, f := waitingAt(t, 73)
 	f.env.stuck = dryRunQueue

@@ -31,10 +31,11 @@ type Host struct {
 	transport Transport
 	log       *slog.Logger
 
-	workers     []*worker
-	ingestQueue env.Queue // installs large snapshots
-	dryRunQueue env.Queue
-	tickQueue   env.Queue
+	workers      []*worker
+	ingestQueue  env.Queue // installs large snapshots
+	dryRunQueue  env.Queue
+	longRunQueue env.Queue // for dry runs that do not walk
+	tickQueue    env.Queue
 
 	// createMu serializes the creation and the removal of groups. It guards reservedChildren:
 	// the shards of which a split is about to create a replica on this node (apply_split.go).
@@ -91,6 +92,7 @@ func NewHost(cfg Config) (*Host, error) {
 	}
 	h.ingestQueue = h.env.NewPool("raft/ingest", 2)
 	h.dryRunQueue = h.env.NewPool("raft/dry-runs", dryRunsPerWorker*len(h.workers))
+	h.longRunQueue = h.env.NewPool("raft/long-dry-runs", len(h.workers))
 	h.tickQueue = h.env.NewQueue("raft/clock")
 	h.rollCalls = newRollCalls(h)
 	return h, nil

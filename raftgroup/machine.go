@@ -58,9 +58,9 @@ type Machine interface {
 	// together with later ones.
 	MayWait(op []byte) bool
 
-	// NeedsDryRun reports whether applying an operation next may take long, because it reads a range, the history of a
-	// key, or many keys. The group makes a dry run of its entry first (dry_run.go).
-	NeedsDryRun(op []byte) bool
+	// Effort says how long it may take to apply an operation next. Unless it is Quick, the group makes a dry run of
+	// its entry first (dry_run.go).
+	Effort(op []byte) Effort
 
 	// NewDryRun returns a dry run that begins with the published state.
 	NewDryRun() DryRun

@@ -73,7 +73,7 @@ func (m *testMachine) Apply(b *storage.Batch, at Position, op []byte) (Result, e
 	if m.staged || m.installing || m.stopped != nil {
 		m.t.Errorf("shard %d: Apply at a time when it must not be", m.g.Shard())
 	}
-	if m.NeedsDryRun(op) && !slices.Contains(m.dryRun, at) {
+	if m.Effort(op) != Quick && !slices.Contains(m.dryRun, at) {
 		m.t.Errorf("shard %d: entry %d walks without a dry run", m.g.Shard(), at.Index)
 	}
 	switch {
@@ -124,7 +124,15 @@ func (m *testMachine) MayWait(op []byte) bool {
 	return !bytes.HasPrefix(op, []byte("split ")) && string(op) != "version"
 }
 
-func (m *testMachine) NeedsDryRun(op []byte) bool { return bytes.HasPrefix(op, []byte("walk")) }
+func (m *testMachine) Effort(op []byte) Effort {
+	switch {
+	case bytes.HasPrefix(op, []byte("walk")):
+		return Walking
+	case bytes.HasPrefix(op, []byte("long")):
+		return Long
+	}
+	return Quick
+}
 
 func (m *testMachine) NewDryRun() DryRun { return &testDryRun{m: m, from: m.Applied()} }
 

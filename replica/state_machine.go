@@ -74,8 +74,8 @@ func (m stateMachine) MayWait(op []byte) bool {
 	return kind != shard.KindSplit && kind != shard.KindSweep && !kind.IsAboutMerge()
 }
 
-// NeedsDryRun reports whether an operation may walk, or is long.
-func (m stateMachine) NeedsDryRun(op []byte) bool { return m.machine.NeedsDryRun(op) }
+// Effort says whether an operation needs a dry run.
+func (m stateMachine) Effort(op []byte) raftgroup.Effort { return m.machine.Effort(op) }
 
 // NewDryRun copies the machine. A dry run also reads the cache of recent keys, and nothing else of the replica.
 func (m stateMachine) NewDryRun() raftgroup.DryRun { return m.machine.NewDryRun() }

@@ -41,7 +41,7 @@
 // # Walks and long batches
 //
 // A range may hold any number of deleted keys, and a key any number of versions. A read that passes them is a walk.
-// Machine.NeedsDryRun announces each operation that may take one, and each long batch. The caller then makes a dry run
+// Machine.Effort announces each operation that may take one, and each long batch. The caller then makes a dry run
 // outside the group's turn, and the turn takes the outcomes from that (dry_run.go). So a turn reads only a few single
 // keys for an operation. Without a dry run the outcome is the same, and only takes longer.
 //

@@ -43,36 +43,49 @@ const (
 // IsLong reports whether a command has too many compares and operations to execute them on a group's turn.
 func IsLong(c *shard.Command) bool { return c.Elements() > shortElementsMax }
 
-// NeedsDryRun reports whether an operation that is applied next may take a walk, or is long.
-func (m *Machine) NeedsDryRun(op []byte) bool {
+// Effort says whether an operation that is applied next may take a walk, or is long.
+func (m *Machine) Effort(op []byte) raftgroup.Effort {
 	command := commandOf(op)
 	if len(command) == 0 {
-		return false
+		return raftgroup.Quick
 	}
+	var walks, long bool
 	switch shard.Kind(command[0]) {
 	case shard.KindPut, shard.KindDelete:
-		return shard.IsRetry(command)
+		walks = shard.IsRetry(command)
 	case shard.KindDeleteRange:
-		return true
+		walks = true
 	case shard.KindBatch, shard.KindPrepare, shard.KindDecide, shard.KindResolve:
 		var c shard.Command
-		return shard.DecodeCommand(command, &c) == nil && m.isSlow(&c)
+		if err := shard.DecodeCommand(command, &c); err == nil {
+			walks, long = m.examine(&c)
+		}
 	}
-	return false
+	switch {
+	case walks:
+		return raftgroup.Walking
+	case long:
+		return raftgroup.Long
+	}
+	return raftgroup.Quick
 }
 
-func (m *Machine) isSlow(c *shard.Command) bool {
+// examine reports whether a batch or a command of a transaction may take a walk, and whether it is long.
+func (m *Machine) examine(c *shard.Command) (walks, long bool) {
 	switch c.Kind {
 	case shard.KindResolve:
 		p := m.state.Part(c.Transaction.Attempt)
+		if p == nil {
+			return false, false
+		}
 		deletesRange := func(o shard.BatchOp) bool { return o.Kind == shard.KindDeleteRange }
-		return p != nil && (IsLong(&p.Prepare) ||
-			slices.ContainsFunc(p.Prepare.Then, deletesRange) || slices.ContainsFunc(p.Prepare.Else, deletesRange))
+		walks = slices.ContainsFunc(p.Prepare.Then, deletesRange) || slices.ContainsFunc(p.Prepare.Else, deletesRange)
+		return walks, IsLong(&p.Prepare)
 	case shard.KindPrepare:
-		return IsLong(c) || c.Transaction.Retry || c.HasRanges()
+		return c.Transaction.Retry || c.HasRanges(), IsLong(c)
 	}
 	batch := shard.Command{Kind: shard.KindBatch, Compares: c.Compares, Then: c.Then, Else: c.Else}
-	return IsLong(c) || c.Retry || batch.HasRanges()
+	return c.Retry || batch.HasRanges(), IsLong(c)
 }
 
 // DryRun implements raftgroup.DryRun.
@@ -113,7 +126,7 @@ func (d *DryRun) Apply(b *storage.Batch, position raftgroup.Position, op []byte)
 		d.halted = true
 		return false
 	}
-	slow, before := d.scratch.NeedsDryRun(op), b.Savepoint()
+	slow, before := d.scratch.Effort(op) != raftgroup.Quick, b.Savepoint()
 	res, err := d.scratch.Apply(b, position, op)
 	d.halted = err != nil
 	if slow && !d.halted && d.bytes < recordedBytesMax {

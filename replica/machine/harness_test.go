@@ -128,7 +128,7 @@ func (b *fixture) turn() {
 
 // more applies op as another operation of the last entry. Every test so checks that each walk is announced.
 func (b *fixture) more(op []byte) (raftgroup.Result, error) {
-	announced, walks := b.m.NeedsDryRun(op), b.walks
+	announced, walks := b.m.Effort(op) == raftgroup.Walking, b.walks
 	res, err := b.m.Apply(b.batch, raftgroup.Position{Index: b.index, Term: 1}, op)
 	if b.walks > walks && !announced {
 		b.t.Fatalf("entry %d walks, and would have no dry run", b.index)
