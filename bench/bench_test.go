@@ -104,6 +104,8 @@ func (s *fakeClient) Scan(_ context.Context, o client.ScanOptions) iter.Seq2[cli
 	}
 }
 
+func newTestRun(c *Config, store Client) *run { return newRun(c, store, newDataset(c)) }
+
 func mustRun(t *testing.T, ctx context.Context, store Client, c Config) *Report {
 	t.Helper()
 	r, err := Run(ctx, store, c)
@@ -155,7 +157,7 @@ func TestWorkloads(t *testing.T) {
 				if r.Ops == 0 || r.Errors != 0 || r.NotFound != 0 || r.Ops != r.Puts+r.Gets+r.Scans+r.Transfers {
 					t.Errorf("report: %+v", r)
 				}
-				mixed := w.putPercent() > 0
+				mixed := w == Mixed || w == Reads
 				if (w == Put || mixed) != (r.Puts > 0) || (w == Get || mixed) != (r.Gets > 0) || (w == Scan) != (r.Scans > 0) ||
 					(w == Transfer) != (r.Transfers > 0) || w == Reads && r.Puts > r.Gets/5 {
 					t.Errorf("%d puts, %d gets, %d scans, %d transfers", r.Puts, r.Gets, r.Scans, r.Transfers)
@@ -178,7 +180,7 @@ func TestWorkloads(t *testing.T) {
 func TestOperationsAllocateNothing(t *testing.T) {
 	for _, w := range []Workload{Put, Transfer} {
 		c := config(w)
-		o := newExecutor(newRun(&c, instantClient{}), 0)
+		o := newExecutor(newTestRun(&c, instantClient{}), 0)
 		if got := testing.AllocsPerRun(100, func() { o.execute(context.Background()) }); got != 0 {
 			t.Errorf("%s: an operation costs %g allocations", w, got)
 		}
@@ -234,7 +236,7 @@ func TestLoadRepeatsWhatPasses(t *testing.T) {
 		return nil
 	}
 	c := config(Put)
-	if err := load(context.Background(), store, &c); err != nil {
+	if err := load(context.Background(), store, &c, newDataset(&c)); err != nil {
 		t.Fatal(err)
 	}
 	if len(store.values) != int(c.Keys) {
@@ -251,28 +253,6 @@ func TestLoadStopsAtWhatDoesNotPass(t *testing.T) {
 	var invalid *shard.InvalidError
 	if !errors.As(err, &invalid) {
 		t.Errorf("error: %v", err)
-	}
-}
-
-func TestWarmupIsNotRecorded(t *testing.T) {
-	for name, warm := range map[string]bool{"during warmup": true, "afterwards": false} {
-		c := config(Put)
-		if warm {
-			c.Warmup = time.Hour
-		}
-		ctx, cancel := context.WithCancel(context.Background())
-		store := newFakeClient()
-		store.onCall = func() {
-			if store.calls.Load() > 100 {
-				cancel()
-			}
-		}
-		r := newRun(&c, store)
-		<-r.start(ctx)
-		r.records.collect()
-		if got := r.records.total.ops(); (got == 0) != warm {
-			t.Errorf("%s: %d operations were recorded", name, got)
-		}
 	}
 }
 
@@ -293,39 +273,6 @@ func TestOpenLoopCountsFromTheIntendedStart(t *testing.T) {
 	// or longer.
 	if r.Latency.P95 < float64(stall.Milliseconds())/2 {
 		t.Errorf("p95 is %.1f ms, though a stall of %v delayed half of the operations", r.Latency.P95, stall)
-	}
-}
-
-func TestOpenLoopCountsWhatWasNeverBegun(t *testing.T) {
-	store := newFakeClient()
-	proceed := make(chan struct{})
-	store.fail = func(string) error { <-proceed; return nil }
-	c := config(Put)
-	c.Clients, c.Rate, c.Duration = 2, 40, 500*time.Millisecond
-	r := newRun(&c, store)
-	time.AfterFunc(time.Until(r.schedule.end), func() { close(proceed) })
-	<-r.start(context.Background())
-	r.records.collect()
-	if ops, never := r.records.total.ops(), r.schedule.neverBegun(time.Now()); ops != 2 || never != 18 {
-		t.Errorf("%d operations answered, %d never begun; want 2 and 18", ops, never)
-	}
-}
-
-func TestScheduleKeepsTheRate(t *testing.T) {
-	c := Config{Rate: 3, Warmup: time.Second, Duration: 2 * time.Second}
-	s := newSchedule(time.Unix(0, 0), &c)
-	if got := s.countBefore(s.measureStart); got != 3 {
-		t.Errorf("%d operations are due before the measured phase, want 3", got)
-	}
-	if got := s.neverBegun(s.end.Add(time.Hour)); got != 6 {
-		t.Errorf("%d operations were never begun, want 6", got)
-	}
-	s.claimed.Store(5)
-	if got := s.neverBegun(s.end); got != 4 {
-		t.Errorf("%d operations were never begun, want 4", got)
-	}
-	if got := s.neverBegun(s.start); got != 0 {
-		t.Errorf("%d operations were never begun before the measured phase", got)
 	}
 }
 
@@ -386,7 +333,8 @@ func TestNextProgress(t *testing.T) {
 	c.Warmup, c.ProgressInterval = 7*time.Second, 5*time.Second
 	start := time.Now()
 	r := &run{config: &c, schedule: newSchedule(start, &c)}
-	for now, want := range map[time.Duration]time.Duration{0: 5, 5*time.Second + 3: 7, 7 * time.Second: 12, 9 * time.Second: 12, 12*time.Second + 9: 17} {
+	for now, want := range map[time.Duration]time.Duration{0: 5, 5*time.Second + 3: 12, 7 * time.Second: 12,
+		9 * time.Second: 12, 12*time.Second + 9: 17} {
 		if got := r.nextProgress(start.Add(now)).Sub(start); got != want*time.Second {
 			t.Errorf("after %v the next report is at %v, not %d s", now, got, want)
 		}
@@ -538,7 +486,7 @@ func TestReportTexts(t *testing.T) {
 	for _, want := range []string{
 		"put       1,236,090 in 30.0 s   41,203/s   0 errors\n",
 		"latency   p50 4.9   p95 11.8   p99 17.2   p99.9 31.0   max 144 ms\n",
-		"cluster   48 shards on 3 nodes, 0.27 fsyncs per put, 16.2 revisions per allocation, 31 µs server CPU per operation\n",
+		"cluster   0.27 fsyncs per put, 16.2 revisions per allocation, 31 µs server CPU per operation\n",
 		"machine   2 cores, linux 6.18, go1.26.8, kiloraft 0.1.0 (a1b2c3d)\n",
 		"rate      asked for 50,000/s; 7 operations were due but never started\n",
 		"error     put: busy\n",
@@ -571,19 +519,15 @@ func TestReportTexts(t *testing.T) {
 	}
 }
 
+// BenchmarkClientLoop measures what the generator spends on an operation, from the schedule to the histograms.
 func BenchmarkClientLoop(b *testing.B) {
-	c := &Config{Workload: Put, Clients: 1, Distribution: Uniform, Keys: 1e6, ValueBytes: 256, Timeout: time.Second}
-	r := newRun(c, instantClient{})
-	ops := newExecutor(r, 0)
-	d := deadlines{parent: context.Background(), timeout: time.Second}
-	defer d.stop()
+	c := &Config{Workload: Put, Clients: 1, Distribution: Uniform, Keys: 1e6, ValueBytes: 256, Timeout: time.Second,
+		Duration: time.Hour, Ops: uint64(b.N)}
+	r := newTestRun(c, instantClient{})
+	r.schedule = newSchedule(time.Now(), c)
 	b.ReportAllocs()
-	for b.Loop() {
-		now := time.Now()
-		o := ops.execute(d.context(now))
-		o.latency = time.Since(now)
-		r.records.recorders[0].record(o)
-	}
+	b.ResetTimer()
+	r.runClient(b.Context(), 0)
 }
 
 // instantClient answers immediately.

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
+	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -27,20 +27,11 @@ const (
 	Txn Workload = "txn"
 	// Watch is Put, while Config.Watchers watch the keys. Nobody else may write them.
 	Watch Workload = "watch"
+	// YCSB is the core workload of the Yahoo! Cloud Serving Benchmark. Package ycsb configures it.
+	YCSB Workload = "ycsb"
 )
 
 const txnReads, txnWrites = 4, 2
-
-// putPercent returns how many of 100 operations of a mixed workload are puts; 0: it is not mixed.
-func (w Workload) putPercent() uint64 {
-	switch w {
-	case Mixed:
-		return 50
-	case Reads:
-		return 5
-	}
-	return 0
-}
 
 // keysPerOp returns the number of different keys that an operation names.
 func (w Workload) keysPerOp() uint64 {
@@ -53,7 +44,7 @@ func (w Workload) keysPerOp() uint64 {
 	return 1
 }
 
-// Workloads are all workloads, in the order of the help.
+// Workloads are all workloads but YCSB, in the order of the help.
 var Workloads = []Workload{Put, Get, Mixed, Reads, Scan, Transfer, Txn, Watch}
 
 // ScanRows is the number of rows that one operation of Scan reads.
@@ -71,10 +62,24 @@ const (
 	// Sequential: all clients together use one key after the other. Neighbouring keys are in the
 	// same shard, because they do not begin with a hash.
 	Sequential Distribution = "sequential"
+
+	// Only YCSB has the following distributions. Its Zipfian is scrambled, and Core.Ordered says whether keys are
+	// hashed.
+	Latest      Distribution = "latest"      // Zipfian, with the newest key as the most popular one
+	Hotspot     Distribution = "hotspot"     // see Core.HotKeys
+	Exponential Distribution = "exponential" // see Core.RecentKeys
 )
 
-// Distributions are all distributions.
+// Distributions are those that every workload has.
 var Distributions = []Distribution{Uniform, Zipfian, Sequential}
+
+// CoreDistributions are those of YCSB.
+var CoreDistributions = []Distribution{Uniform, Zipfian, Sequential, Latest, Hotspot, Exponential}
+
+// MaxKeys bounds Config.Keys.
+const MaxKeys = 1_000_000_000_000
+
+const maxClients, maxRate = 1_000_000, 1_000_000_000
 
 // Config is the configuration of a run.
 type Config struct {
@@ -83,13 +88,23 @@ type Config struct {
 	Duration     time.Duration // of the measured phase
 	Warmup       time.Duration
 	Keys         uint64 // number of different keys
-	ValueBytes   int
+	ValueBytes   int    // for YCSB, of the longest value
 	Distribution Distribution
 	Rate         float64 // operations per second of all clients together; 0: closed loop
 	Load         bool    // write all keys first; a key that is not found is an error then
-	Prefix       string  // begins every key; at most 19 bytes, the last one below 0xff
+	Prefix       string  // begins every key; at most 256 bytes
 	Timeout      time.Duration
 	Seed         uint64 // of the choice of keys
+
+	// Mix, unless it is zero, replaces that of Mixed or Reads. YCSB needs one.
+	Mix Mix
+	// Ops, unless it is 0, ends the measured phase early, when so many operations have begun in it and have ended.
+	Ops uint64
+	// GoalP99, unless it is 0, makes the run a search for the highest Rate with at most this p99 and no error. Each of
+	// its steps has Warmup and Duration.
+	GoalP99 time.Duration
+	// Core is for YCSB.
+	Core Core
 
 	// TTL, for Put, lets the keys expire. Each put then writes a new key, whatever Keys is. 0: they stay.
 	TTL time.Duration
@@ -101,19 +116,19 @@ type Config struct {
 	// Status reads the counters of the cluster, from which the report says what the servers did
 	// per operation. Without it (nil), or if it fails, the report leaves that out.
 	Status StatusFunc
+	// Shards lists the shards, from which the report says which part of the cluster took the load. It is optional, too.
+	Shards ShardsFunc
 	// Progress, unless nil, is called every ProgressInterval and at the end of a phase, by one
-	// goroutine at a time.
+	// goroutine at a time. A search calls it before and after each step instead.
 	Progress         func(Progress)
 	ProgressInterval time.Duration // 0: a second
 }
 
 // Writes reports whether the run writes keys.
 func (c *Config) Writes() bool {
-	switch c.Workload {
-	case Put, Transfer, Txn, Watch:
-		return true
-	}
-	return c.Load || c.Workload.putPercent() > 0
+	writes := c.mix()
+	writes[OpGet], writes[OpScan] = 0, 0
+	return c.Load || writes != Mix{}
 }
 
 // Range returns the range of the run's keys. Without a prefix it has no bounds.
@@ -121,9 +136,7 @@ func (c *Config) Range() (start, end []byte) {
 	if c.Prefix == "" {
 		return nil, nil
 	}
-	end = []byte(c.Prefix)
-	end[len(end)-1]++
-	return []byte(c.Prefix), end
+	return []byte(c.Prefix), client.PrefixEnd([]byte(c.Prefix))
 }
 
 func (c *Config) report(p Progress) {
@@ -139,12 +152,24 @@ func (c *Config) Check() error {
 	invalid := func(field, format string, args ...any) error {
 		return &shard.InvalidError{Field: field, Reason: fmt.Sprintf(format, args...)}
 	}
+	distributions, mix := Distributions, c.mix()
+	if c.Workload == YCSB {
+		distributions = CoreDistributions
+	}
 	switch {
-	case !slices.Contains(Workloads, c.Workload):
+	case c.Workload != YCSB && !slices.Contains(Workloads, c.Workload):
 		return invalid("workload", "%q is not one of %s", string(c.Workload), words.List(Workloads))
-	case !slices.Contains(Distributions, c.Distribution):
-		return invalid("--distribution", "%q is not one of %s", string(c.Distribution), words.List(Distributions))
-	case c.Clients < 1 || c.Clients > 1_000_000:
+	case !slices.Contains(distributions, c.Distribution):
+		return invalid("--distribution", "%q is not one of %s", string(c.Distribution), words.List(distributions))
+	case c.Mix != (Mix{}) && c.Workload != Mixed && c.Workload != Reads && c.Workload != YCSB:
+		return invalid("--reads", "is only for the workloads mixed and reads")
+	case !(slices.Min(mix[:]) >= 0 && mix.sum() > 0):
+		return invalid("--reads", "must be between 0 and 100")
+	case c.GoalP99 < 0:
+		return invalid("--p99", "is %v; it must be above 0", c.GoalP99)
+	case c.GoalP99 > 0 && (c.Rate != 0 || c.TTL != 0 || c.Ops != 0):
+		return invalid("--find-rate", "conflicts with --rate and --ttl")
+	case c.Clients < 1 || c.Clients > maxClients:
 		return invalid("--clients", "is %d; it must be between 1 and 1,000,000", c.Clients)
 	case c.Workload == Watch && (c.Watchers < 1 || c.Watchers > 100_000):
 		return invalid("--watchers", "is %d; it must be between 1 and 100,000", c.Watchers)
@@ -156,18 +181,19 @@ func (c *Config) Check() error {
 		return invalid("--duration", "is %v; it must be above 0", c.Duration)
 	case c.Warmup < 0:
 		return invalid("--warmup", "is %v; it must not be below 0", c.Warmup)
-	case c.Keys < 1 || c.Keys > 1e12:
+	case c.Keys < 1 || c.Keys > MaxKeys:
 		return invalid("--keys", "is %d; it must be between 1 and 1,000,000,000,000", c.Keys)
 	case c.Keys < c.Workload.keysPerOp():
 		return invalid("--keys", "is %d; %s needs at least %d", c.Keys, string(c.Workload), c.Workload.keysPerOp())
 	case c.ValueBytes < 0 || c.ValueBytes > shard.ValueBytesMax:
 		return invalid("--value-size", "is %d; it must be between 0 and %d", c.ValueBytes, shard.ValueBytesMax)
-	case !(c.Rate >= 0 && c.Rate <= 1e9):
+	case !(c.Rate >= 0 && c.Rate <= maxRate):
 		return invalid("--rate", "is %g; it must be 0 (no limit) or a number of operations per second, up to 1e9", c.Rate)
 	case c.ProgressInterval < 0:
 		return invalid("progress interval", "is %v; it must not be below 0", c.ProgressInterval)
-	case len(c.Prefix) > prefixBytesMax || strings.HasSuffix(c.Prefix, "\xff"):
-		return invalid("prefix", "%q has more than %d bytes, or ends with 0xff", c.Prefix, prefixBytesMax)
+	case len(c.Prefix) > prefixBytesMax:
+		return invalid("--prefix", "is too long: the keys would begin with %d bytes, and the limit is %d",
+			len(c.Prefix), prefixBytesMax)
 	case c.Timeout <= 0:
 		return invalid("--timeout", "is %v; it must be above 0", c.Timeout)
 	}

@@ -91,7 +91,7 @@ func (z *zipf) next(r *rand.Rand) uint64 {
 
 // zetaExact is the number of terms that zeta adds. It replaces the others by their integral, which
 // is exact to many digits there.
-const zetaExact = 1 << 20
+const zetaExact = 1 << 10
 
 // zeta returns the sum of k^-theta for k from 1 to n.
 func zeta(n uint64) float64 {

@@ -98,19 +98,21 @@ func (e *expiry) stop() {
 // putWithTTL writes a new key, and follows it if a sample is due.
 func (o *executor) putWithTTL(ctx context.Context) outcome {
 	e := o.expiry
-	key, began := o.keys[0].key(e.lastKey.Add(1)), time.Now()
+	number := e.lastKey.Add(1)
+	key, began := o.keys[0].key(number), time.Now()
 	if err := e.writer.PutWithTTL(ctx, key, o.values.pick(o.rand), o.config.TTL); err != nil {
-		return outcome{kind: Put, err: err}
+		return outcome{kind: OpPut, err: err}
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.unsampled++
 	if began.Sub(e.sampledAt) >= sampleInterval {
-		s := sample{key: append([]byte(nil), key...), due: began.Add(o.config.TTL), puts: e.unsampled, measured: o.measured}
+		s := sample{key: append([]byte(nil), key...), due: began.Add(o.config.TTL), puts: e.unsampled,
+			measured: !time.Now().Before(e.schedule.measureStart)}
 		e.unsampled, e.sampledAt = 0, began
 		e.following.Go(func() { e.follow(s) })
 	}
-	return outcome{kind: Put}
+	return outcome{kind: OpPut, key: number}
 }
 
 // follow reads a key until it is gone.
@@ -171,8 +173,7 @@ func (r *run) finishExpiry() *ExpiryFigures {
 	}
 	e.following.Wait()
 	for _, err := range e.failures {
-		r.records.total.errors++
-		r.records.errors.add(err)
+		r.records.fail(1, err)
 	}
 	f := &ExpiryFigures{TTLSeconds: r.config.TTL.Seconds()}
 	f.Samples, f.Lateness = e.lateness.Summary()

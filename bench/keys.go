@@ -7,13 +7,38 @@ import (
 	"math/rand/v2"
 )
 
-// keyBytes is the length of a key, hashBytes that of the hash in it.
 const (
-	keyBytes  = 32
+	keyBytes  = 32 // unless the prefix is long
 	hashBytes = 8
-	// prefixBytesMax leaves space for the 13 digits that 1e12 sequential keys need.
-	prefixBytesMax = keyBytes - 13
+	// suffixBytesMin is the space after the prefix. It takes the 13 digits of a sequential key, or a hash and 9 digits.
+	suffixBytesMin = 17
+	prefixBytesMax = 256
 )
+
+func (c *Config) keyBytes() int { return max(keyBytes, len(c.Prefix)+suffixBytesMin) }
+
+// hashesKeys reports whether keys begin with a hash.
+func (c *Config) hashesKeys() bool {
+	if c.Workload == YCSB {
+		return !c.Core.Ordered
+	}
+	return c.Distribution != Sequential
+}
+
+// Owns reports whether any run with this prefix may have written a key. The keys of a run whose prefix begins with this
+// one lie in the same range. If this prefix has at least 15 bytes, they are longer, and so are not owned.
+func (c *Config) Owns(key []byte) bool {
+	suffix, found := bytes.CutPrefix(key, []byte(c.Prefix))
+	return found && len(key) == c.keyBytes() && (c.Prefix == "" || len(bytes.TrimLeft(suffix, "0123456789abcdef")) == 0)
+}
+
+// MaxSplitParts returns the most parts into which SplitKeys can divide the keys.
+func (c *Config) MaxSplitParts() uint64 {
+	if c.hashesKeys() {
+		return 1_000_000
+	}
+	return min(c.Keys, 1_000_000)
+}
 
 // keyBuilder builds keys: the prefix, the hash of a number unless keys are sequential, and the last
 // digits of the number. Key i is the same in every run, so that one run can read what another has
@@ -26,18 +51,20 @@ type keyBuilder struct {
 	text     bool // the hash is hexadecimal
 	hashAt   int
 	digitsAt int
-	buf      [keyBytes]byte
+	buf      []byte
 }
 
 func newKeyBuilder(c *Config) *keyBuilder {
-	k := &keyBuilder{hashed: c.Distribution != Sequential, text: c.Prefix != ""}
-	k.hashAt = copy(k.buf[:], c.Prefix)
+	k := &keyBuilder{hashed: c.hashesKeys(), text: c.Prefix != "", buf: make([]byte, c.keyBytes())}
+	k.hashAt = copy(k.buf, c.Prefix)
 	k.digitsAt = k.hashAt
 	if k.hashed {
 		k.digitsAt += hashBytes
 	}
 	return k
 }
+
+var zeros = bytes.Repeat([]byte{'0'}, keyBytes)
 
 // key returns the i-th key. The slice is valid until the next call.
 func (k *keyBuilder) key(i uint64) []byte {
@@ -50,10 +77,12 @@ func (k *keyBuilder) key(i uint64) []byte {
 			copy(k.buf[k.hashAt:], sum[:])
 		}
 	}
-	for p, n := keyBytes-1, i; p >= k.digitsAt; p, n = p-1, n/10 {
-		k.buf[p] = byte('0' + n%10)
+	digits := k.buf[k.digitsAt:]
+	copy(digits, zeros)
+	for p, n := len(digits)-1, i; p >= 0 && n > 0; p, n = p-1, n/10 {
+		digits[p] = byte('0' + n%10)
 	}
-	return k.buf[:]
+	return k.buf
 }
 
 // position returns the hash by which the i-th key is sorted. A text key has only its upper half.
@@ -65,13 +94,13 @@ func (k *keyBuilder) position(i uint64) uint64 {
 }
 
 // last returns the key of the last call of key.
-func (k *keyBuilder) last() []byte { return k.buf[:] }
+func (k *keyBuilder) last() []byte { return k.buf }
 
 // shortSplitPartsMax is the number of parts up to which a split key has two bytes of the hash. Beyond it the parts
 // would differ too much in size, so it has four. Later runs find the shards of earlier ones by these keys.
 const shortSplitPartsMax = 1001
 
-// SplitKeys returns the keys that divide those of the run into equal parts, at most a million. For Transfer
+// SplitKeys returns the keys that divide those of the run into equal parts, at most MaxSplitParts. For Transfer
 // the parts are equal within each half of the keys, so that the middle is a split key also if their
 // number is odd.
 func (c *Config) SplitKeys(parts int) (keys [][]byte) {
@@ -137,7 +166,7 @@ func shortHash(i uint32) uint32 {
 // allocation. They must not be changed.
 type values struct {
 	buf  []byte
-	size int
+	size lengths
 }
 
 // valueStarts is the number of different values. It is so large that the values of one log entry rarely overlap, which
@@ -145,14 +174,15 @@ type values struct {
 const valueStarts = 8 << 20
 
 func newValues(size int, seed uint64) values {
-	v := values{buf: make([]byte, size+valueStarts), size: size}
+	v := values{buf: make([]byte, size+valueStarts), size: lengths{terms: 1, min: size}}
 	var key [32]byte
 	binary.BigEndian.PutUint64(key[:], seed)
 	_, _ = rand.NewChaCha8(key).Read(v.buf) // it never fails
 	return v
 }
 
-func (v values) pick(r *rand.Rand) []byte {
-	at := r.Uint32() % valueStarts
-	return v.buf[at : int(at)+v.size : int(at)+v.size]
+func (v *values) pick(r *rand.Rand) []byte {
+	at := int(r.Uint32() % valueStarts)
+	end := at + v.size.next(r)
+	return v.buf[at:end:end]
 }

@@ -14,21 +14,26 @@ import (
 )
 
 const (
-	// loadPairs is the number of keys that one call writes, maxLoadWorkers the number of calls at a
+	// maxLoadPairs is the number of keys that one call writes, maxLoadWorkers the number of calls at a
 	// time. Together they fill the batches of all shards.
-	loadPairs      = 32
+	maxLoadPairs   = 32
 	maxLoadWorkers = 64
+	// With large values a call has fewer keys, and there are fewer calls, so that each ends within the timeout.
+	loadCallBytes  = 128 << 10
+	loadTotalBytes = 8 << 20
 )
 
 // load writes every key. A write with a temporary error is repeated until the timeout, also if its
 // outcome is undetermined: writing a key twice does no harm here.
-func load(ctx context.Context, store Client, c *Config) error {
+func load(ctx context.Context, store Client, c *Config, data *dataset) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	l := &loader{config: c, client: store, values: newValues(c.ValueBytes, c.Seed)}
+	valueBytes := max(c.ValueBytes, 1)
+	l := &loader{config: c, client: store, values: data.values,
+		pairs: min(max(loadCallBytes/valueBytes, 1), maxLoadPairs)}
 	finished := make(chan struct{})
 	var workers sync.WaitGroup
-	for i := range min(maxLoadWorkers, c.Clients) {
+	for i := range min(maxLoadWorkers, c.Clients, max(loadTotalBytes/(l.pairs*valueBytes), 1)) {
 		workers.Go(func() {
 			if err := l.worker(ctx, i); err != nil {
 				cancel(err)
@@ -50,6 +55,7 @@ type loader struct {
 	config  *Config
 	client  Client
 	values  values
+	pairs   int           // of one call
 	claimed atomic.Uint64 // keys that a worker writes or has written
 	written atomic.Uint64 // keys
 }
@@ -76,20 +82,21 @@ func (l *loader) reportProgress(finished chan struct{}) {
 	}
 }
 
-// worker writes consecutive keys, loadPairs at a time, until none are left.
+// worker writes consecutive keys, l.pairs at a time, until none are left.
 func (l *loader) worker(ctx context.Context, number int) error {
 	random := rand.New(rand.NewPCG(l.config.Seed, uint64(number)+2))
 	keys := newKeyBuilder(l.config)
-	pairs := make([]client.KeyValue, 0, loadPairs)
-	var buffer [loadPairs * keyBytes]byte
+	pairs := make([]client.KeyValue, 0, l.pairs)
+	count, size := uint64(l.pairs), l.config.keyBytes()
+	buffer := make([]byte, l.pairs*size)
 	for {
-		first := l.claimed.Add(loadPairs) - loadPairs
+		first := l.claimed.Add(count) - count
 		if first >= l.config.Keys || ctx.Err() != nil {
 			return nil
 		}
 		pairs = pairs[:0]
-		for i := first; i < min(first+loadPairs, l.config.Keys); i++ {
-			key := buffer[len(pairs)*keyBytes:][:keyBytes:keyBytes]
+		for i := first; i < min(first+count, l.config.Keys); i++ {
+			key := buffer[len(pairs)*size:][:size:size]
 			copy(key, keys.key(i))
 			pairs = append(pairs, client.KeyValue{Key: key, Value: l.values.pick(random)})
 		}

@@ -3,6 +3,7 @@ package bench
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -15,107 +16,14 @@ import (
 const (
 	maxLatency        = 10 * time.Minute // longer latencies are recorded as this
 	significantDigits = 3
-	// maxRecorders bounds the memory for histograms. More clients than that share recorders.
+	// maxRecorders bounds the memory for buffers. More clients than that share recorders.
 	maxRecorders = 8
+	// recorderEntries is so small that a flush delays a client by a few microseconds.
+	recorderEntries = 128
 )
 
 func newHistogram() *hdrhistogram.Histogram {
 	return hdrhistogram.New(1, maxLatency.Microseconds(), significantDigits)
-}
-
-// tally counts the operations of some clients during some time.
-type tally struct {
-	latency           *hdrhistogram.Histogram // µs
-	puts, gets, scans uint64
-	transfers, txns   uint64
-	attempts          uint64 // of txns
-	rows, missing     uint64
-	errors            uint64
-}
-
-func newTally() *tally { return &tally{latency: newHistogram()} }
-
-// ops returns the number of operations without an error.
-func (t *tally) ops() uint64 { return t.puts + t.gets + t.scans + t.transfers + t.txns }
-
-// keysPut returns the number of keys that the operations have written.
-func (t *tally) keysPut() uint64 { return t.puts + 2*t.transfers + txnWrites*t.txns }
-
-// add adds o to t, and resets o.
-func (t *tally) add(o *tally) {
-	t.latency.Merge(o.latency)
-	t.puts += o.puts
-	t.gets += o.gets
-	t.scans += o.scans
-	t.transfers += o.transfers
-	t.txns += o.txns
-	t.attempts += o.attempts
-	t.rows += o.rows
-	t.missing += o.missing
-	t.errors += o.errors
-	o.latency.Reset()
-	*o = tally{latency: o.latency}
-}
-
-// recorder records the operations of some of the clients.
-type recorder struct {
-	mu struct {
-		sync.Mutex
-		current *tally // since the last swap
-	}
-	spare *tally // empty; owned by the caller of swap
-}
-
-func newRecorder() *recorder {
-	r := &recorder{spare: newTally()}
-	r.mu.current = newTally()
-	return r
-}
-
-// swap returns what was recorded since the last swap. Under the lock it only swaps pointers:
-// merging histograms there would delay clients, which shows in the latencies. The caller owns the
-// result until the next swap, and must have reset it by then.
-func (r *recorder) swap() *tally {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.mu.current, r.spare = r.spare, r.mu.current
-	return r.spare
-}
-
-// outcome is the result of an operation.
-type outcome struct {
-	kind     Workload // Put, Get, Scan, Transfer or Txn
-	latency  time.Duration
-	rows     uint64
-	missing  uint64 // keys that had no value
-	attempts uint64 // of a Txn
-	err      error
-}
-
-func (r *recorder) record(o outcome) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	t := r.mu.current
-	if o.err != nil {
-		t.errors++
-		return
-	}
-	switch o.kind {
-	case Put:
-		t.puts++
-	case Get:
-		t.gets++
-	case Scan:
-		t.scans++
-	case Transfer:
-		t.transfers++
-	case Txn:
-		t.txns++
-	}
-	t.attempts += o.attempts
-	t.rows += o.rows
-	t.missing += o.missing
-	recordLatency(t.latency, o.latency)
 }
 
 func recordLatency(h *hdrhistogram.Histogram, d time.Duration) {
@@ -123,67 +31,181 @@ func recordLatency(h *hdrhistogram.Histogram, d time.Duration) {
 	_ = h.RecordValue(min(max(d.Microseconds(), 1), maxLatency.Microseconds()))
 }
 
-// records holds all that a run has recorded. Only one goroutine at a time may call collect.
-type records struct {
-	recorders []*recorder
-	total     *tally
-	errors    errorTexts
+// outcome is the result of an operation.
+type outcome struct {
+	kind     Op
+	key      uint64 // the number of one of its keys
+	rows     uint64
+	missing  uint64 // keys that had no value
+	attempts uint64 // of a Txn
+	err      error
 }
 
-func newRecords(clients int) *records {
-	r := &records{total: newTally()}
-	for range min(clients, maxRecorders) {
-		r.recorders = append(r.recorders, newRecorder())
+// entry is an operation that has ended after the warmup.
+type entry struct {
+	outcome
+	ended     time.Duration // since the start of the measured phase
+	latency   time.Duration // from when it was due
+	fromSend  time.Duration
+	overslept time.Duration // by its client, which was free when it was due
+}
+
+// recorder buffers the operations of some of the clients, so that they rarely take the lock of records.
+type recorder struct {
+	records *records
+	mu      struct {
+		sync.Mutex
+		entries []entry
+	}
+}
+
+func (r *recorder) record(e *entry) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.mu.entries = append(r.mu.entries, *e); len(r.mu.entries) == recorderEntries {
+		r.flushLocked()
+	}
+}
+
+func (r *recorder) flushLocked() {
+	r.records.mu.Lock()
+	defer r.records.mu.Unlock()
+	for i := range r.mu.entries {
+		r.records.add(&r.mu.entries[i])
+	}
+	r.mu.entries = r.mu.entries[:0]
+}
+
+// tally counts operations.
+type tally struct {
+	latency     *hdrhistogram.Histogram // µs
+	ops, errors uint64
+}
+
+// records holds all that a run has recorded.
+//
+// An operation counts if it ends in the measured phase, whenever it was due. One that ends later adds nothing to the
+// throughput. Its latency and its error do count, or a hang at the end of the run would not show.
+type records struct {
+	duration  time.Duration
+	openLoop  bool
+	recorders []*recorder
+	latencies [opCount]*hdrhistogram.Histogram // up to the last call of takeRecent, whose caller owns them
+
+	mu                      sync.Mutex     // guards the rest while clients run
+	kinds                   [opCount]tally // with the latencies since the last call of takeRecent
+	recentOps               uint64
+	texts                   errorTexts
+	ops, errors, endedLate  uint64
+	rows, missing, attempts uint64
+	fromSend, overslept     *hdrhistogram.Histogram // of an open loop
+	clientTime              time.Duration           // for which clients have waited for answers
+	series                  series
+	keys                    keySample
+}
+
+func newRecords(c *Config) *records {
+	r := &records{duration: c.Duration, openLoop: c.Rate > 0, fromSend: newHistogram(), overslept: newHistogram()}
+	for range min(c.Clients, maxRecorders) {
+		r.recorders = append(r.recorders, &recorder{records: r})
+	}
+	for op, weight := range c.mix() {
+		if weight > 0 {
+			r.kinds[op].latency, r.latencies[op] = newHistogram(), newHistogram()
+		}
 	}
 	return r
 }
 
-// collect adds what was recorded since the last call to total, and also returns it.
-func (r *records) collect() (recent *tally) {
-	recent = newTally()
-	for _, one := range r.recorders {
-		recent.add(one.swap())
+// add counts an operation. The lock is held.
+func (r *records) add(e *entry) {
+	kind, inTime := &r.kinds[e.kind], e.ended < r.duration
+	if inTime {
+		r.series.add(e)
+		r.clientTime += min(e.fromSend, e.ended)
+	} else {
+		r.endedLate++
 	}
-	kept := newHistogram()
-	kept.Merge(recent.latency)
-	whole := *recent
-	r.total.add(recent)
-	whole.latency = kept
-	return &whole
+	if e.err != nil {
+		kind.errors++
+		r.errors++
+		r.texts.add(e.err)
+		return
+	}
+	recordLatency(kind.latency, e.latency)
+	if r.openLoop {
+		recordLatency(r.fromSend, e.fromSend)
+		recordLatency(r.overslept, e.overslept)
+	}
+	if !inTime {
+		return
+	}
+	r.keys.add(e.key)
+	kind.ops++
+	r.recentOps++
+	r.ops++
+	r.rows += e.rows
+	r.missing += e.missing
+	r.attempts += e.attempts
+}
+
+// fail counts errors that belong to no operation. All clients have finished.
+func (r *records) fail(count int, err error) {
+	r.errors += uint64(count)
+	r.texts.add(err)
+}
+
+// flush adds what the recorders have buffered.
+func (r *records) flush() {
+	for _, one := range r.recorders {
+		one.mu.Lock()
+		one.flushLocked()
+		one.mu.Unlock()
+	}
+}
+
+// takeRecent returns the operations since its last call, with the errors of the whole run, and all operations so far.
+// Under the lock it only swaps pointers: merging histograms there would delay clients, which shows in the latencies.
+func (r *records) takeRecent() (recent tally, ops uint64) {
+	r.flush()
+	var swapped [opCount]*hdrhistogram.Histogram
+	for op, all := range r.latencies {
+		if all != nil {
+			swapped[op] = newHistogram()
+		}
+	}
+	r.mu.Lock()
+	for op := range swapped {
+		swapped[op], r.kinds[op].latency = r.kinds[op].latency, swapped[op]
+	}
+	recent, ops = tally{ops: r.recentOps, errors: r.errors}, r.ops
+	r.recentOps = 0
+	r.mu.Unlock()
+	recent.latency = newHistogram()
+	for op, h := range swapped {
+		if h != nil {
+			recent.latency.Merge(h)
+			r.latencies[op].Merge(h)
+		}
+	}
+	return recent, ops
 }
 
 // maxErrorTexts is the number of different errors in a report.
 const maxErrorTexts = 5
 
-// errorTexts keeps the texts of the first maxErrorTexts different errors.
-type errorTexts struct {
-	mu struct {
-		sync.Mutex
-		texts []string
-	}
-}
+// errorTexts has the texts of the first maxErrorTexts different errors.
+type errorTexts []string
 
 func (e *errorTexts) add(err error) {
-	var named *client.OpError
-	if errors.As(err, &named) {
+	if len(*e) == maxErrorTexts {
+		return
+	}
+	if named, ok := errors.AsType[*client.OpError](err); ok {
 		err = named.Err // without the key, by which errors would differ
 	}
 	text := strings.Replace(err.Error(), context.DeadlineExceeded.Error(), "timed out", 1)
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if len(e.mu.texts) >= maxErrorTexts {
-		return
+	if !slices.Contains(*e, text) {
+		*e = append(*e, text)
 	}
-	for _, t := range e.mu.texts {
-		if t == text {
-			return
-		}
-	}
-	e.mu.texts = append(e.mu.texts, text)
-}
-
-func (e *errorTexts) list() []string {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return append([]string{}, e.mu.texts...)
 }

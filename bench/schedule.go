@@ -2,6 +2,7 @@ package bench
 
 import (
 	"context"
+	"math"
 	"sync/atomic"
 	"time"
 )
@@ -10,70 +11,79 @@ import (
 //
 // In a closed loop a client starts its next operation at once. In an open loop operation k is due
 // at a fixed time, and the next client that is free carries it out. If no client is free, the
-// operation waits, and this wait is part of its latency, as it is for a user.
+// operation waits, and this wait is part of its latency, as it is for a user. One operation is due at
+// measureStart, so that even the lowest rate has a result.
 type schedule struct {
 	start, measureStart, end time.Time
-	interval                 float64 // nanoseconds between two operations; 0: closed loop
+	rate                     float64 // operations per second; 0: closed loop
+	limit                    uint64  // Config.Ops
+	warmups, total           uint64  // of an open loop: the operations that are due before measureStart, and all
 	claimed                  atomic.Uint64
 }
 
 func newSchedule(start time.Time, c *Config) *schedule {
-	s := &schedule{start: start, measureStart: start.Add(c.Warmup)}
+	s := &schedule{start: start, measureStart: start.Add(c.Warmup), rate: c.Rate, limit: c.Ops}
 	s.end = s.measureStart.Add(c.Duration)
-	if c.Rate > 0 {
-		s.interval = float64(time.Second) / c.Rate
+	s.warmups = uint64(c.Warmup.Seconds() * c.Rate)
+	if s.total = s.dueBefore(s.end); s.limit > 0 {
+		s.total = min(s.total, s.warmups+s.limit)
 	}
 	return s
 }
 
-// due returns the time at which operation k is due, from 0.
-func (s *schedule) due(k uint64) time.Time {
-	return s.start.Add(time.Duration(float64(k) * s.interval))
-}
+// measures reports whether t is in the measured phase.
+func (s *schedule) measures(t time.Time) bool { return !t.Before(s.measureStart) && t.Before(s.end) }
 
-// next waits until the next operation is due, and returns that time. It returns false at the end
-// of the run.
-func (s *schedule) next(ctx context.Context, w *sleeper) (time.Time, bool) {
-	now := time.Now()
-	if ctx.Err() != nil || !now.Before(s.end) {
+// next returns the time at which a client's next operation is due, or false if there is none.
+func (s *schedule) next(now time.Time) (time.Time, bool) {
+	switch {
+	case !now.Before(s.end):
+		return now, false
+	case s.rate == 0:
+		return now, s.limit == 0 || now.Before(s.measureStart) || s.claimed.Add(1) <= s.limit
+	}
+	k := s.claimed.Add(1) - 1
+	if k >= s.total {
 		return now, false
 	}
-	if s.interval == 0 {
-		return now, true
-	}
-	due := s.due(s.claimed.Add(1) - 1)
-	if !due.Before(s.end) {
-		return due, false
-	}
-	return due, w.until(ctx, due)
+	return s.measureStart.Add(time.Duration((float64(k) - float64(s.warmups)) * float64(time.Second) / s.rate)), true
 }
 
-// neverBegun returns the number of operations of the measured phase that were due before at, and
-// that no client has started.
-func (s *schedule) neverBegun(at time.Time) uint64 {
-	if s.interval == 0 {
-		return 0
+// awaitEnd returns the end of the measured phase, once that has come. All clients have finished. At a low rate they do
+// so early, and the time after the last operation counts, too.
+func (s *schedule) awaitEnd(ctx context.Context) time.Time {
+	left := s.end.Sub(s.measureStart).Seconds()
+	switch {
+	case s.limit > 0 && s.rate == 0: // the last answer ends it
+	case s.limit > 0 && float64(s.limit)/s.rate < left:
+		Sleep(ctx, time.Until(s.measureStart.Add(time.Duration(float64(s.limit)/s.rate*float64(time.Second)))))
+	default:
+		Sleep(ctx, time.Until(s.end))
 	}
-	if at.After(s.end) {
-		at = s.end
-	}
-	if at.Before(s.measureStart) {
-		return 0
-	}
-	first := max(s.claimed.Load(), s.countBefore(s.measureStart))
-	if last := s.countBefore(at); last > first {
-		return last - first
-	}
-	return 0
+	return s.nowOrEnd()
 }
 
-// countBefore returns the number of operations that are due before t.
-func (s *schedule) countBefore(t time.Time) uint64 {
-	n := uint64(float64(t.Sub(s.start)) / s.interval)
-	for s.due(n).Before(t) {
-		n++
+// nowOrEnd returns the earlier of the two.
+func (s *schedule) nowOrEnd() time.Time {
+	if now := time.Now(); now.Before(s.end) {
+		return now
 	}
-	return n
+	return s.end
+}
+
+// neverBegun returns the number of operations that were due before t, and that no client has started.
+func (s *schedule) neverBegun(t time.Time) uint64 {
+	if s.rate == 0 {
+		return 0
+	}
+	due := min(s.dueBefore(t), s.total)
+	return due - min(due, s.claimed.Load())
+}
+
+// dueBefore returns the number of operations that are due before t, which is after measureStart.
+func (s *schedule) dueBefore(t time.Time) uint64 {
+	const roundingError = 1e-6
+	return s.warmups + uint64(max(math.Ceil(t.Sub(s.measureStart).Seconds()*s.rate-roundingError), 1))
 }
 
 // sleeper sleeps. It reuses one timer.

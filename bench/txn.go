@@ -24,26 +24,28 @@ var (
 )
 
 // supports reports whether a client has the operations of a workload.
-func supports(store Client, w Workload) bool {
+func supports(store Client, c *Config) bool {
 	ok := true
-	switch w {
+	switch c.Workload {
 	case Transfer:
 		_, ok = store.(BatchClient)
 	case Txn:
 		_, ok = store.(TxnClient)
 	case Watch:
-		ok = watchClient(store) != nil
+		ok = watchClient(store, c) != nil
 	}
 	return ok
 }
 
 // transfer writes a key of each half.
 func (o *executor) transfer(ctx context.Context) outcome {
+	var chosen [2]uint64
 	for i := range o.puts {
-		o.puts[i] = client.PutOp(o.keys[i].key(o.halves[i].next(o.rand)), o.values.pick(o.rand))
+		chosen[i] = o.halves[i].next(o.rand)
+		o.puts[i] = client.PutOp(o.keys[i].key(chosen[i]), o.values.pick(o.rand))
 	}
 	_, err := o.batches.Batch(ctx, client.BatchRequest{Then: o.puts})
-	return outcome{kind: Transfer, err: err}
+	return outcome{kind: OpTransfer, key: chosen[o.rand.IntN(2)], err: err}
 }
 
 // transact carries out a transaction on different keys. All its attempts use the same ones.
@@ -57,13 +59,13 @@ func (o *executor) transact(ctx context.Context) outcome {
 		}
 	}
 	_, err := o.txns.Transact(ctx, o.attemptTxn)
-	o.txn.err = err
+	o.txn.kind, o.txn.key, o.txn.err = OpTxn, chosen[o.rand.IntN(txnReads)], err
 	return o.txn
 }
 
 // attempt is the function of a transaction.
 func (o *executor) attempt(tx *client.Tx) error {
-	o.txn = outcome{kind: Txn, attempts: uint64(tx.Attempt())}
+	o.txn = outcome{attempts: uint64(tx.Attempt())}
 	for i := range o.keys {
 		if _, err := tx.Get(o.keys[i].last()); o.mayMiss(err) {
 			o.txn.missing++

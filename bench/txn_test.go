@@ -37,7 +37,7 @@ func TestTransfersSpanShards(t *testing.T) {
 				partOf := func(key []byte) int {
 					return len(slices.DeleteFunc(slices.Clone(splits), func(split []byte) bool { return bytes.Compare(split, key) > 0 }))
 				}
-				o := newExecutor(newRun(&c, batchClient{batch: func(b client.BatchRequest) {
+				o := newExecutor(newTestRun(&c, batchClient{batch: func(b client.BatchRequest) {
 					if len(b.Then) != 2 || partOf(b.Then[0].Key) == partOf(b.Then[1].Key) || bytes.Equal(b.Then[0].Value, b.Then[1].Value) {
 						t.Errorf("%s, %d keys in %d parts: batch %+v", d, keys, parts, b.Then)
 					}
@@ -55,7 +55,7 @@ func TestBothHalvesHaveHotKeys(t *testing.T) {
 	counts := [2]map[string]int{{}, {}}
 	c := config(Transfer)
 	c.Distribution = Zipfian
-	o := newExecutor(newRun(&c, batchClient{batch: func(b client.BatchRequest) {
+	o := newExecutor(newTestRun(&c, batchClient{batch: func(b client.BatchRequest) {
 		for i, put := range b.Then {
 			counts[i][string(put.Key)]++
 		}
@@ -121,8 +121,9 @@ func TestTxns(t *testing.T) {
 func TestTxnReadsFourKeysAndWritesTwo(t *testing.T) {
 	store, c := openTxnClient(t), config(Txn)
 	c.Keys = 4
-	o := newExecutor(newRun(&c, store), 0)
-	if got, want := o.execute(context.Background()), (outcome{kind: Txn, attempts: 1, missing: 4}); got != want {
+	o := newExecutor(newTestRun(&c, store), 0)
+	got := o.execute(context.Background())
+	if want := (outcome{kind: OpTxn, key: got.key, attempts: 1, missing: 4}); got != want {
 		t.Errorf("outcome %+v, want %+v", got, want)
 	}
 	keys := 0

@@ -26,7 +26,11 @@ type watchLibrary interface {
 	Watch(ctx context.Context, o client.WatchOptions) (*client.Watcher, error)
 }
 
-type libraryWatches struct{ watchLibrary }
+// libraryWatches skips the events of keys that the run does not own.
+type libraryWatches struct {
+	watchLibrary
+	config *Config
+}
 
 func (l libraryWatches) OpenWatch(ctx context.Context, o client.WatchOptions) (NextEvents, error) {
 	w, err := l.Watch(ctx, o)
@@ -39,16 +43,18 @@ func (l libraryWatches) OpenWatch(ctx context.Context, o client.WatchOptions) (N
 	return func(revisions []shard.Revision) ([]shard.Revision, error) {
 		res, err := w.Next()
 		for i := range res.Events {
-			revisions = append(revisions, res.Events[i].Revision)
+			if e := &res.Events[i]; len(e.Key) == l.config.keyBytes() { // see Config.Owns
+				revisions = append(revisions, e.Revision)
+			}
 		}
 		return revisions, err
 	}, err
 }
 
 // watchClient returns nil if a client cannot watch.
-func watchClient(store Client) WatchClient {
+func watchClient(store Client, c *Config) WatchClient {
 	if l, ok := store.(watchLibrary); ok {
-		return libraryWatches{l}
+		return libraryWatches{l, c}
 	}
 	w, _ := store.(WatchClient)
 	return w
@@ -73,7 +79,7 @@ func OpenWatches(ctx context.Context, store Client, c *Config) ([]NextEvents, er
 				}
 				timeout := time.AfterFunc(c.Timeout, timedOut)
 				var err error
-				if all[i], err = watchClient(store).OpenWatch(ctx, o); err != nil {
+				if all[i], err = watchClient(store, c).OpenWatch(ctx, o); err != nil {
 					cancel(err)
 				}
 				timeout.Stop()
@@ -207,18 +213,14 @@ func (w *watchers) match(r shard.Revision, p watchedPut, arrivals ...time.Time) 
 	}
 }
 
-// drain waits until all events have arrived, or none has for timeout. It returns the time of the last one, or
-// finished if that is later.
-func (w *watchers) drain(ctx context.Context, finished time.Time, timeout time.Duration) time.Time {
-	for {
+// drain waits until all events have arrived, or none has for timeout. It returns the time of the last one.
+func (w *watchers) drain(ctx context.Context, timeout time.Duration) time.Time {
+	for began := time.Now(); ; {
 		w.mu.Lock()
-		complete := len(w.puts) == 0
-		if w.lastMatch.After(finished) {
-			finished = w.lastMatch
-		}
+		complete, last := len(w.puts) == 0, w.lastMatch
 		w.mu.Unlock()
-		if complete || time.Since(finished) > timeout || !Sleep(ctx, time.Millisecond) {
-			return finished
+		if complete || min(time.Since(began), time.Since(last)) > timeout || !Sleep(ctx, time.Millisecond) {
+			return last
 		}
 	}
 }
@@ -229,15 +231,16 @@ func (r *run) finishWatchers(ctx context.Context, finished time.Time) *WatchFigu
 	if w == nil {
 		return nil
 	}
-	finished = w.drain(ctx, finished, r.config.Timeout)
+	if last := w.drain(ctx, r.config.Timeout); last.After(finished) {
+		finished = last
+	}
 	w.stop()
 	for _, err := range w.failures {
-		r.records.total.errors++
-		r.records.errors.add(err)
+		r.records.fail(1, err)
 	}
 	if len(w.puts) > 0 && ctx.Err() == nil {
-		r.records.total.errors += uint64(len(w.puts))
-		r.records.errors.add(fmt.Errorf("the event of a put has not reached every watcher after %v", r.config.Timeout))
+		r.records.fail(len(w.puts), fmt.Errorf("the event of a put has not reached every watcher after %v",
+			r.config.Timeout))
 	}
 	events := w.fromSend.TotalCount()
 	return &WatchFigures{Watchers: r.config.Watchers, WatchKeys: r.config.WatchKeys, Events: uint64(events),
@@ -245,14 +248,10 @@ func (r *run) finishWatchers(ctx context.Context, finished time.Time) *WatchFigu
 		FromSend:     newLatency(w.fromSend), FromAnswer: newLatency(w.fromAnswer), BeforeAnswer: w.beforeAnswer}
 }
 
-// watchedPut writes a value, and tells the watchers to expect its event.
-func (o *executor) watchedPut(ctx context.Context) outcome {
-	i := o.chooser.next(o.rand)
-	p := watchedPut{sent: time.Now(), measured: o.measured, missing: o.config.watchersOf(i)}
-	r, err := o.client.Put(ctx, o.keys[0].key(i), o.values.pick(o.rand))
-	if err == nil && p.missing > 0 {
-		p.answered = time.Now()
-		o.watchers.answered(r, p)
+// expectEvents tells the watchers to expect the events of the last put.
+func (o *executor) expectEvents(key uint64, sent, answered time.Time) {
+	if n := o.config.watchersOf(key); n > 0 {
+		p := watchedPut{sent: sent, answered: answered, measured: o.schedule.measures(answered), missing: n}
+		o.watchers.answered(o.revision, p)
 	}
-	return outcome{kind: Put, err: err}
 }

@@ -35,32 +35,6 @@ func TestSchedule(t *testing.T) {
 	}
 }
 
-func TestSearch(t *testing.T) {
-	for _, test := range []struct{ start, limit, maxSteps int }{
-		{5000, 0, 7}, {5000, 90, 12}, {5000, 5000, 7}, {5000, 13_000, 8}, {5000, 39_000, 9}, {1, 3, 5}, {5000, 2 * maxNodes, 11},
-	} {
-		var s search
-		steps := 0
-		for nodes := test.start; nodes != 0 && steps < 100; nodes = s.next() {
-			s.note(nodes, nodes <= test.limit)
-			steps++
-		}
-		if limit := min(test.limit, maxNodes); s.passed > limit || float64(s.passed)*limitPrecision < float64(limit) || steps > test.maxSteps {
-			t.Errorf("%+v: found %d in %d steps", test, s.passed, steps)
-		}
-	}
-}
-
-func TestSearchOutlastsAStall(t *testing.T) {
-	var s search
-	for nodes, step := 5000, 0; nodes != 0; nodes, step = s.next(), step+1 {
-		s.note(nodes, step != 1 && nodes <= 30_000)
-	}
-	if s.passed > 30_000 || float64(s.passed)*limitPrecision < 30_000 {
-		t.Errorf("%+v", s)
-	}
-}
-
 func TestJudge(t *testing.T) {
 	limit := Limit{ThresholdMillis: 250}
 	if !limit.judge(&Report{Ops: 1, ListsFellBack: 1}).Passed {

@@ -34,7 +34,7 @@ func (s *step) consistentList(ctx context.Context, w *watch) error {
 		return fmt.Errorf("a consistent list: %w", err)
 	}
 	if !w.await(ctx, revision, listTimeout) {
-		if began >= s.measureStart && ctx.Err() == nil {
+		if s.now() >= s.measureStart && ctx.Err() == nil {
 			s.listsFellBack.Add(1)
 		}
 		err = s.listPages(ctx, w.apiserver, c)

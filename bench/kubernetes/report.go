@@ -1,6 +1,7 @@
 package kubernetes
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
@@ -9,7 +10,8 @@ import (
 )
 
 // Report is the result of a run. `kiloraft bench kubernetes -o json` prints it. Latencies and the numbers of writes and reads
-// are those of the measured time. What went wrong also counts in the warmup.
+// are those of the requests that have ended after the warmup, whenever they were due. What went wrong also counts in
+// the warmup.
 type Report struct {
 	Workload   string  `json:"workload"`
 	Version    Version `json:"kubernetes_version"`
@@ -111,7 +113,8 @@ func (r *Report) Violations() uint64 {
 	return r.LostEvents + r.RepeatedEvents + r.ReorderedEvents + r.WrongEvents + r.WrongAnswers
 }
 
-// Err returns an error if the store has broken a promise, if a request has failed, or if a search has found no limit.
+// Err returns an error if the store has broken a promise, if a request has failed, if a search has found no limit,
+// or if no write was measured.
 func (r *Report) Err() error {
 	switch {
 	case r.Violations() > 0:
@@ -120,6 +123,8 @@ func (r *Report) Err() error {
 		return fmt.Errorf("failed requests: %s; the first: %s", words.Count(r.Errors), r.FirstErrors[0])
 	case r.Limit != nil && r.Limit.Nodes == 0 && !r.Interrupted:
 		return fmt.Errorf("not even %s nodes stay below %g ms (--threshold)", words.Count(uint64(r.Nodes)), r.Limit.ThresholdMillis)
+	case r.Ops == 0 && !r.Interrupted:
+		return errors.New("no write was answered in the measured time; raise --duration or --nodes")
 	}
 	return nil
 }

@@ -418,3 +418,36 @@ func TestFindLimit(t *testing.T) {
 		t.Errorf("steps: %+v\n%s", r.Limit.Steps, r.Text())
 	}
 }
+
+// The store answers nothing until the warmup is over, and the run stops before a write of the measured time is due.
+func TestWritesOfTheWarmupCountIfTheyEndAfterIt(t *testing.T) {
+	t.Parallel()
+	f, stop := newFakeStore(), make(chan struct{})
+	c := testConfig(t, f, 1)
+	c.Warmup, c.Interval, c.Stop = 200*time.Millisecond, 10*time.Minute, stop
+	ready := make(chan struct{})
+	c.Ready = func() { close(ready) }
+	hang := sync.OnceFunc(func() {
+		time.Sleep(c.Warmup)
+		close(stop)
+	})
+	f.mu.Lock()
+	f.onGuarded = func(_ *pb.TxnRequest, execute func() *pb.TxnResponse) (*pb.TxnResponse, error) {
+		select {
+		case <-ready:
+			hang()
+		default:
+		}
+		return execute(), nil
+	}
+	f.mu.Unlock()
+	if r := mustPass(t, c); r.Ops == 0 || r.Events != 2*r.Ops || r.Latency.Max < 199 {
+		t.Errorf("%s", r.Text())
+	}
+}
+
+func TestRunWithoutAWriteFails(t *testing.T) {
+	if (&Report{}).Err() == nil || (&Report{Interrupted: true}).Err() != nil {
+		t.Error("only an interrupted run may have measured nothing")
+	}
+}

@@ -198,7 +198,7 @@ func (s *step) write(ctx context.Context, w *writer, due dueWrite) {
 		s.findings.add(wrongAnswer, 1, "%v", err)
 	case err != nil:
 		s.failed("a write: %v", err)
-	case due.at >= s.measureStart:
+	case now >= s.measureStart:
 		s.writes.Record(now - due.at)
 		s.answered(Write, now-due.at)
 		s.periods.open.Load().writes.Record(now - due.at)
@@ -256,17 +256,17 @@ func (s *step) startReaders(ctx, loading context.Context, working *sync.WaitGrou
 	}
 }
 
-// record notes the latency of a read that has just ended, unless it began in the warmup.
+// record notes the latency of a read that has just ended, unless this is still the warmup.
 func (s *step) record(kind Request, h *bench.Histogram, began time.Duration) {
-	if began >= s.measureStart {
-		latency := s.now() - began
+	if now := s.now(); now >= s.measureStart {
+		latency := now - began
 		h.Record(latency)
 		s.answered(kind, latency)
 	}
 }
 
 func (s *step) recordEvent(sentAt, now time.Duration) {
-	if sentAt >= s.measureStart {
+	if now >= s.measureStart {
 		s.lag.Record(now - sentAt)
 		s.periods.open.Load().lag.Record(now - sentAt)
 		if now-sentAt >= s.Threshold {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kiloraft/kiloraft/bench"
 	"github.com/kiloraft/kiloraft/internal/words"
 )
 
@@ -16,7 +17,8 @@ const checksInText = 24
 // Intro returns two lines that say what will run, and what becomes of the keys.
 func (c *Config) Intro() string {
 	writes := c.newSchedule(0, c.Nodes).total
-	load := fmt.Sprintf("%s nodes, %s writes/s", words.Count(uint64(c.Nodes)), words.Count(uint64(float64(writes)/c.Interval.Seconds())))
+	load := fmt.Sprintf("%s nodes, %s writes/s", words.Count(uint64(c.Nodes)),
+		bench.RateText(float64(writes)/c.Interval.Seconds()))
 	if c.FindLimit {
 		load = fmt.Sprintf("finding the most nodes with both p99s below %v, in steps of %v starting at %s", c.Threshold, c.Warmup+c.Duration, words.Count(uint64(c.Nodes)))
 	}
@@ -56,7 +58,8 @@ func (s *LimitStep) text() string {
 	case !s.Passed:
 		verdict = "failed"
 	}
-	return fmt.Sprintf("%7s nodes  %6s/s  p99 %6.1f ms, of watch lag %6.1f ms  %s", words.Count(uint64(s.Nodes)), words.Count(uint64(s.OpsPerSec)),
+	return fmt.Sprintf("%7s nodes  %6s/s  p99 %6.1f ms, of watch lag %6.1f ms  %s", words.Count(uint64(s.Nodes)),
+		bench.RateText(s.OpsPerSec),
 		s.WriteP99Millis, s.LagP99Millis, verdict)
 }
 
@@ -71,7 +74,8 @@ func (r *Report) Text() string {
 		line("limit", "%s nodes with both p99 below %g ms, after %d steps", n(uint64(l.Nodes)), l.ThresholdMillis, len(l.Steps))
 	}
 	line("cluster", "%s nodes, %s leases and pods; apiservers: %d", n(uint64(r.Nodes)), n(uint64(r.Objects)), r.APIServers)
-	line("writes", "%s in %.1f s   %s/s   %s errors   %s retries", n(r.Ops), r.Seconds, n(uint64(r.OpsPerSec)), n(r.Errors), n(r.Retries))
+	line("writes", "%s in %.1f s   %s/s   %s errors   %s retries", n(r.Ops), r.Seconds, bench.RateText(r.OpsPerSec),
+		n(r.Errors), n(r.Retries))
 	if r.NeverBegun > 0 {
 		line("", "%s more were due but never started: the store cannot keep up", n(r.NeverBegun))
 	}

@@ -199,6 +199,8 @@ func (r *reader) typeLine(text string) (o output) {
 		_ = r.terminals[0].Process.Kill()
 	case strings.HasPrefix(line, "kiloraft bench kubernetes "):
 		r.check(text, comment, r.run(line+" --duration 1s --nodes 100"))
+	case strings.HasPrefix(line, "kiloraft bench ") && strings.Contains(line, " --find-rate"):
+		r.check(text, comment, r.run(line+" --duration 500ms --warmup 0s --clients 16 --keys 1000 --p99 1m"))
 	case strings.HasPrefix(line, "kiloraft bench "):
 		r.check(text, comment, r.run(line+" --duration 1s --warmup 0s --clients 16 --keys 1000"))
 	default:

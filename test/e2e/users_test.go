@@ -89,7 +89,7 @@ func TestDemoWithAuthenticationOn(t *testing.T) {
 		echo secret | kiloraft user add root; kiloraft user grant-role root root; kiloraft auth enable
 		kiloraft status; kiloraft kv put k v || true
 		export KILORAFT_USER=root KILORAFT_PASSWORD=secret
-		kiloraft bench put --clients 2 --keys 10 --duration 200ms --warmup 0s
+		kiloraft bench put --clients 2 --keys 10 --duration 1s --warmup 0s
 		kiloraft bench kubernetes --nodes 10 --apiservers 1 --duration 200ms --warmup 0s`)
 	if o.Code != 0 || !strings.Contains(o.Stdout, "auth      on") || !strings.Contains(o.Stderr, "--user") || strings.Contains(o.Stderr, "has exited") {
 		t.Errorf("exit code %d: %s%s", o.Code, o.Stdout, o.Stderr)

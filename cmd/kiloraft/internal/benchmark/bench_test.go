@@ -85,7 +85,7 @@ func TestBenchInterrupted(t *testing.T) {
 // Whatever ends a run, only the keys of others are left.
 func TestBenchRemovesItsKeys(t *testing.T) {
 	line := []string{"--clients", "2", "--keys", "10", "--duration", "1h", "--warmup", "0s", "--endpoints", porttest.Reserve(t)}
-	user := []string{"a", "kiloraft-bench", "kiloraft-bench0", "z"}
+	user := []string{"a", "kiloraft-bench", "kiloraft-bench/notes", "kiloraft-bench0", "z"}
 	c := clitest.Command{Store: clitest.NewStore()}
 	c.Put(user...)
 	batchesFail := false
@@ -121,7 +121,7 @@ func TestBenchRemovesItsKeys(t *testing.T) {
 	}
 	batchesFail = true
 	if r := run("bench", "put"); r.Code != cli.ExitFailed || !strings.Contains(r.Stderr, "\nfailed to delete the benchmark keys: "+shard.ErrUndetermined.Error()) ||
-		!strings.Contains(r.Stderr, "`kiloraft kv del-range kiloraft-bench/ kiloraft-bench0`; see `kiloraft doctor`\nkiloraft: bench: ") {
+		!strings.Contains(r.Stderr, "`kiloraft kv del-range --prefix kiloraft-bench/`; see `kiloraft doctor`\nkiloraft: bench: ") {
 		t.Errorf("a removal that fails: %+v", r)
 	}
 }

@@ -56,7 +56,7 @@ var arguments = map[string]string{
 	"role grant-permission": "r read k", "role revoke-permission": "r k",
 	"backup run": "--to backup", "restore": "--cancel --replace", "import etcd": "--snapshot etcd.db",
 	"standby run": "--from SOURCE", "standby verify": "--from SOURCE", "standby promote": "--from SOURCE",
-	"bench": "put", "context save": "other", "context delete": "other",
+	"bench": "put", "bench ycsb": "a", "context save": "other", "context delete": "other",
 	"debug key": "k", "debug check": "2", "debug restore": "--store COPY",
 	"debug recover":     "--store store --lost 2",
 	"debug accept-loss": "--store store", "start": "--insecure --store missing",
