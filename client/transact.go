@@ -76,7 +76,7 @@ func (tx *Tx) run(f func(*Tx) error, beforeCommit func()) (revision Revision, x 
 	} else {
 		err = tx.err
 	}
-	if errors.Is(err, ErrCompacted) && !errors.Is(err, ErrUndetermined) {
+	if errors.Is(err, ErrCompacted) {
 		x = &conflict{cause: ErrCompacted}
 	}
 	return revision, x, cmp.Or(failure, err)

@@ -546,6 +546,9 @@ func TestTransactionsWhoseAnswerIsLost(t *testing.T) {
 			calls++
 			return tx.Put([]byte("a"), []byte(keysOf(t, tx.Scan(client.ScanOptions{}))))
 		})
+		if errors.Is(err, client.ErrCompacted) {
+			t.Errorf("%+v: the error tells a caller to begin again: %v", x, err)
+		}
 		kv, getErr := c.Get(context.Background(), []byte("a"))
 		if getErr != nil || calls != 1 || string(kv.Value) != "before" || !errors.Is(err, x.is) || err == nil && kv.Revision != revision {
 			t.Errorf("%+v: committed at %d after %d calls, %v; %+v, %v", x, revision, calls, err, kv, getErr)

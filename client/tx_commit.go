@@ -29,6 +29,10 @@ func (tx *Tx) commit(op string) (Revision, *conflict, error) {
 	b := BatchRequest{Compares: tx.compares(), age: tx.age, noResults: true}
 	res, err := tx.sendWithTTLs(&b)
 	switch {
+	case errors.Is(err, ErrCompacted) && errors.Is(err, ErrUndetermined):
+		// A caller begins again after ErrCompacted, and would commit twice.
+		lost := &OutcomeLostError{Reason: "its snapshot is older than the retention"}
+		return 0, nil, &OpError{Op: op, Key: tx.keyOf(err), Err: lost}
 	case errors.Is(err, ErrRangeTooWide) && len(tx.namedDeletes) > 0:
 		err = fmt.Errorf("%w, or delete with Tx.ClearRange, which does not read the range", err)
 		return 0, nil, &OpError{Op: op, Err: err}
@@ -115,22 +119,22 @@ func mergeSpans(spans []shard.Span) (merged []shard.Span) {
 	return merged
 }
 
-// conflictOf finds the compare that has failed. Below cluster version 15 the result does not name it.
+// conflictOf finds the compare that has failed. Below cluster version 15 the result names no key, so the first compare
+// of something that the transaction writes counts as contended.
 func (tx *Tx) conflictOf(compares []Compare, res *BatchResult) *conflict {
 	x := &conflict{cause: ErrConflict, key: res.FailedKey, at: res.FailedAt}
-	if x.key == nil && len(compares) == 1 {
+	if x.key == nil && len(compares) == 1 && !compares[0].isRange {
 		x.key = compares[0].Key
 	}
-	for i := 0; i < len(compares) && x.key != nil; i++ {
-		start, end := compares[i].Key, compares[i].end
-		if !compares[i].isRange {
+	for _, compare := range compares {
+		start, end := compare.Key, compare.end
+		if !compare.isRange {
 			end = append(slices.Clip(start), 0)
 		}
 		read, _ := userSpan(start, end) // the commit has checked it
-		if read.Contains(shard.UserKey(x.key)) {
-			if len(tx.writesIn(start, end)) > 0 || tx.deleted.Overlaps(shard.KeyRange(read)) {
-				x.contended, _ = tx.c.keys.span(start, end)
-			}
+		mayHaveFailed := x.key == nil || read.Contains(shard.UserKey(x.key))
+		if mayHaveFailed && (len(tx.writesIn(start, end)) > 0 || tx.deleted.Overlaps(shard.KeyRange(read))) {
+			x.contended, _ = tx.c.keys.span(start, end)
 			break
 		}
 	}

@@ -124,8 +124,8 @@ func TestConflictNamesItsKey(t *testing.T) {
 			{"one shard", get("a", "b", "c"), "b", ""},
 			{"the deciding shard", get("a", "b", "x"), "b", ""},
 			{"another shard", get("a", "x", "y"), "y", ""},
-			{"a range in the deciding shard", scan, "c", "b"},
-			{"a range in another shard", scan, "y", "b"},
+			{"a range in the deciding shard", scan, "c", ""},
+			{"a range in another shard", scan, "y", ""},
 			{"a large delete", clearing(get("b", "x")), "b", ""},
 			{"a large delete and another shard", clearing(get("b", "x")), "x", ""},
 		} {
