@@ -184,19 +184,27 @@ func TestTurnAfterADryRunReadsNothingForLongBatches(t *testing.T) {
 	}
 }
 
-func TestDryRunPrefersItsOwnWritesToTheCache(t *testing.T) {
+// comparesAroundADryRun overwrites a cached key in a dry run. It reports whether a later compare of that dry run sees
+// the new version, and whether one of the next turn does.
+func comparesAroundADryRun(t *testing.T) (within, after bool) {
 	b := newFixtureWithKeys(t)
 	b.m.Recent = mapCache{}
 	b.must(versioned(7, 3, put("k", "1")))
 	b.end()
-	change, compare := versioned(8, 4, put("k", "2")), versioned(9, 5, batch("k@8", "?c..d", ""))
+	change, compare := versioned(8, 4, batch("", "k=2 ?c..d", "")), versioned(9, 5, batch("k@8", "?c..d", ""))
 	d, _ := b.dryRun(change, compare)
 	d.Adopt()
 	b.must(change)
-	if res := b.must(compare); !res.Found {
-		t.Errorf("the compare has not seen the put before it: %s", describe(res))
-	}
+	within = b.must(compare).Found
 	b.end()
+	defer b.end()
+	return within, b.must(versioned(10, 6, batch("k@8", "?c", ""))).Found
+}
+
+func TestKeyCacheHidesNoWriteOfADryRun(t *testing.T) {
+	if within, after := comparesAroundADryRun(t); !within || !after {
+		t.Errorf("the compare holds in the dry run: %t, and after it: %t", within, after)
+	}
 }
 
 // The first resolve finds no part. It equals the last one, and must not take the outcome of that.

@@ -59,3 +59,13 @@ func TestPlantedBugsOfDryRuns(t *testing.T) {
 		}
 	}
 }
+
+func TestPlantedBugsOfTheCacheInDryRuns(t *testing.T) {
+	defer planted.Choose("")
+	for _, bug := range []planted.Bug{planted.DryRunReadsStaleCache, planted.DryRunLeavesStaleCache} {
+		planted.Choose(bug)
+		if within, after := comparesAroundADryRun(t); within && after {
+			t.Errorf("%s: both compares hold", bug)
+		}
+	}
+}

@@ -277,6 +277,8 @@ var pendingBugs = map[planted.Bug]string{
 	planted.RecentKept:                  "likewise",
 	planted.DryRunOfOldState:            "likewise",
 	planted.DryRunKept:                  "likewise",
+	planted.DryRunReadsStaleCache:       "likewise",
+	planted.DryRunLeavesStaleCache:      "likewise",
 	planted.CompareByPartialLog:         "it needs an exact order of steps; storage's tests cover it",
 	planted.FrozenReads:                 "it needs an exact order of steps; replica's tests cover it",
 	planted.MajorityReady:               "likewise",

@@ -245,6 +245,8 @@ const (
 	RecentKept                  Bug = "recent-kept: left remembers keys from before a split"
 	DryRunOfOldState            Bug = "dry-run-of-old-state: its results outlast a snapshot"
 	DryRunKept                  Bug = "dry-run-kept: its results outlast their turn"
+	DryRunReadsStaleCache       Bug = "dry-run-reads-stale-cache: it misses its own writes"
+	DryRunLeavesStaleCache      Bug = "dry-run-leaves-stale-cache: its writes bypass the cache"
 	CompareByPartialLog         Bug = "compare-by-partial-log: it misses the writes of a snapshot"
 	SessionTaken                Bug = "session-taken: a client supersedes a node"
 	SessionOfUserTaken          Bug = "session-taken: a user supersedes another"
@@ -444,7 +446,7 @@ func Bugs() []Bug {
 		ThawByTimeout, ThawAnyMerge, ThawNoFence, VersionNotMax, LastNotMax, AbsorbedBySpan, SecondShareDropped, SpansOverlap, QuietWatchCompacted, RecentKept,
 		LeaseEndsInRestore, HoldUnbounded,
 		WatchStartNotAwaited,
-		DryRunOfOldState, DryRunKept, CompareByPartialLog,
+		DryRunOfOldState, DryRunKept, DryRunReadsStaleCache, DryRunLeavesStaleCache, CompareByPartialLog,
 		DamageServed, DamageLeads, DamageForgotten, DamageCopied, LeaderAlwaysRight,
 		GatewayAsNode, CrossSitePut, ReboundHost, KeyAsHTML,
 		SystemScan, DeleteRangeUnread, ElseUnchecked, SessionTaken, SessionOfUserTaken,
