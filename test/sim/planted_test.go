@@ -111,7 +111,7 @@ var plantedBugs = []struct {
 	{planted.AddWraps, 10, "an add is exact", wrongResult, "", "AddsWhileShardsChange"},
 	{planted.AddRepeatedOnLatest, 10, "a retry is told the same", wrongResult + "|reaches a caller", "", "AddsWhileShardsChange"},
 	{planted.AddDropsLease, 10, "a counter keeps its lease", wrongResult, "", "AddsWhileShardsChange"},
-	{planted.AddAttachesKey, 10, "no key outlives its lease", "outlives its lease|does not delete it|" + wrongResult, "has wrong versions", "AddsWhileShardsChange"},
+	{planted.AddAttachesKey, 30, "no key outlives its lease", "outlives its lease|does not delete it|" + wrongResult, "has wrong versions", "AddsWhileShardsChange"},
 	{planted.FailedAddKeepsWrites, 10, failedAddWritesNothing, wrongResult, "", "AddsWhileShardsChange"},
 	{planted.FailedAddOfPartIgnored, 10, failedAddWritesNothing, wrongOutcome, "", "AddsWhileShardsChange"},
 	{planted.PartWritesBesideFailedAdd, 10, failedAddWritesNothing, wrongOutcome, "", "AddsWhileShardsChange"},
