@@ -120,13 +120,23 @@ func TestNoReadWaitsForAFollowerThatLags(t *testing.T) {
 func TestAFollowerAsksOnlyForRevisionsThatWereAllocated(t *testing.T) {
 	c := newFollowerTest(t)
 	c.revisions.highest = 30
-	if read := c.readNearby(7, "\x02c", 31); !read.isRedirected() || len(c.sent) > 0 {
+	if read := c.readNearby(7, "\x02c", 31); !read.isRedirected() || len(c.sent) != 1 || c.sent[0].asked != 20 {
 		t.Fatalf("a future revision: %v, with the questions %v", read, c.sent)
 	}
 	first := c.readNearby(7, "\x02c", 30)
 	c.answer(30, 30, 10)
 	if second := c.readNearby(7, "\x02c", 30); !first.isRedirected() || !second.isServed() {
 		t.Errorf("a revision that the node did not know: %v, then %v", first, second)
+	}
+}
+
+// The leader has served the transaction's first read, so it closes up to a revision that the follower cannot confirm.
+func TestAFollowerAsksBeforeItKnowsTheRevision(t *testing.T) {
+	c := newFollowerTest(t)
+	first := c.readNearby(7, "\x02c", 31)
+	c.answer(20, 31, 10)
+	if second := c.readNearby(7, "\x02c", 31); !first.isRedirected() || !second.isServed() || len(c.sent) != 1 {
+		t.Errorf("the reads: %v and %v, after the questions %v", first, second, c.sent)
 	}
 }
 

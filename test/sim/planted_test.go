@@ -249,10 +249,26 @@ const (
 	replicaTests = "replica's tests cover it"
 )
 
+const clientTests = "no simulated client uses package client; its tests cover it"
+
 const nativeRightsTests = "simulated clients have all rights; replica's tests cover it"
 
 // pendingBugs are bugs that a simulation cannot find, with the reason.
 var pendingBugs = map[planted.Bug]string{
+	planted.HighestSnapshot:             clientTests,
+	planted.MissingNotReread:            clientTests,
+	planted.CachedReadUnchecked:         clientTests,
+	planted.AddHidesValue:               clientTests,
+	planted.OneQueue:                    clientTests,
+	planted.WaitToDeadline:              clientTests,
+	planted.OutdatedHandover:            clientTests,
+	planted.EndlessHandovers:            clientTests,
+	planted.FailedKeyBeforeGate:         clientTests,
+	planted.PrefixInNamespace:           clientTests,
+	planted.EndlessSharedWait:           clientTests,
+	planted.UnexplainedWait:             clientTests,
+	planted.SentAfterTimeout:            clientTests,
+	planted.InnerCallsReported:          clientTests,
 	planted.CommitAfterAbort:            "it needs an exact order of steps; package shard's tests cover it",
 	planted.ThawAnyMerge:                "likewise",
 	planted.ThawNoFence:                 "likewise",
