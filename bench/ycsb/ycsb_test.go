@@ -143,3 +143,14 @@ func FuzzProperties(f *testing.F) {
 		}
 	})
 }
+
+// Any file gives an error or a workload with operations.
+func FuzzParse(f *testing.F) {
+	f.Add([]byte("\ufeff# c\r\nreadproportion : 0.5\nfieldlength=4\\\n  00\n"))
+	f.Fuzz(func(t *testing.T, file []byte) {
+		c := defaults()
+		if p, err := Parse(file); err == nil && p.Apply("file", &c) == nil && len(c.Fractions()) == 0 {
+			t.Errorf("%q has no operations", file)
+		}
+	})
+}

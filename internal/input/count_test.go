@@ -33,6 +33,19 @@ func FuzzParseCount(f *testing.F) {
 	})
 }
 
+func FuzzParseNumber(f *testing.F) {
+	f.Add("-1.5k")
+	f.Add("010e-1")
+	f.Fuzz(func(t *testing.T, text string) {
+		number, err := ParseNumber(text)
+		if whole, notWhole := ParseInteger(text); notWhole == nil {
+			if want, _ := whole.Float64(); err != nil || number != want {
+				t.Errorf("%q is the integer %v, and the number %v, %v", text, whole, number, err)
+			}
+		}
+	})
+}
+
 func TestNumbersAreDecimal(t *testing.T) {
 	for text, want := range map[string]float64{"010": 10, "08": 8, "+5": 5, "-1,000": -1000, "-2k": -2000,
 		"1e+06": 1e6, "2.0": 2, "0.1": 0.1, "010.5": 10.5, ".5": 0.5, "1e-3": 0.001, "1.000k": 1000} {

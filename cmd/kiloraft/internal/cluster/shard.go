@@ -140,7 +140,7 @@ func (s *shardSelector) parse(args []string) (id uint64, key []byte, err error) 
 	case byKey && len(args) > 0:
 		err = cli.Usagef("pass ID or --key, not both")
 	case byKey:
-		key, err = parseKeyOfShard(s.key)
+		key, err = keyOfShard(s.key)
 	case len(args) == 0:
 		err = cli.Usagef("ID or --key is missing")
 	default:
@@ -172,14 +172,14 @@ func (s *shardSelector) findID(ctx context.Context, c *connection.Conn, args []s
 
 // FindShardByKey returns the shard that contains a key, which is written as in the command line.
 func FindShardByKey(ctx context.Context, c *connection.Conn, text string) (*kiloraftpb.ShardInfo, error) {
-	key, err := parseKeyOfShard(text)
+	key, err := keyOfShard(text)
 	if err != nil {
 		return nil, err
 	}
 	return FindShard(ctx, c, &kiloraftpb.ListShardsRequest{Key: key}, fmt.Sprintf("no shard is known to hold key \"%s\"; try again", shard.FormatUserKey(key)))
 }
 
-func parseKeyOfShard(text string) ([]byte, error) {
+func keyOfShard(text string) ([]byte, error) {
 	if text == "" {
 		return nil, cli.Usagef("KEY is empty: a key has at least 1 byte")
 	}
