@@ -90,12 +90,9 @@ func (tx *Tx) beginScan(o *ScanOptions) (shard.Span, error) {
 // rows returns the rows of a range at the snapshot, with the transaction's own writes in their places.
 // There may be more than the limit.
 func (tx *Tx) rows(o ScanOptions) iter.Seq2[KeyValue, error] {
-	own := tx.writesIn(o.Start, o.End)
-	if o.Reverse {
-		slices.Reverse(own)
-	}
+	own, deletes := tx.writesOfScan(&o)
 	if o.Limit > 0 {
-		o.Limit += len(own) // each may hide a row
+		o.Limit += deletes // each may hide a row
 	}
 	stored := tx.storedRows(o)
 	return func(yield func(KeyValue, error) bool) {
@@ -135,6 +132,26 @@ func (tx *Tx) rows(o ScanOptions) iter.Seq2[KeyValue, error] {
 			}
 		}
 	}
+}
+
+// writesOfScan returns the writes that a scan may pass before it reaches its limit, in its order, and how many of them
+// are deletes.
+func (tx *Tx) writesOfScan(o *ScanOptions) (own []BatchOp, deletes int) {
+	writes := tx.writes.Range(o.Start, o.End)
+	if o.Reverse {
+		all := slices.Collect(writes)
+		slices.Reverse(all)
+		writes = slices.Values(all)
+	}
+	for w := range writes {
+		own = append(own, w)
+		if w.Kind == shard.KindDelete {
+			deletes++
+		} else if len(own)-deletes == o.Limit {
+			break
+		}
+	}
+	return own, deletes
 }
 
 // storedRows scans what the deleted spans leave of a range. There may be more rows than the limit.

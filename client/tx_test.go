@@ -318,3 +318,25 @@ func TestHandover(t *testing.T) {
 		t.Errorf("%d of %d have got a handover; %d are left in the queue", n, waiting, client.Contenders(c))
 	}
 }
+
+// A transaction that has put many keys does not fetch a row for each of them.
+func TestLimitedScanIgnoresLaterWrites(t *testing.T) {
+	cluster, c := openCluster(t, 1)
+	var limit uint64
+	cluster.Change(func() {
+		cluster.Answer = func(_ shard.NodeID, _ *shard.Request, cmd *shard.Command) (shard.Response, bool) {
+			if cmd.Kind == shard.KindScan && !cmd.System() {
+				limit = cmd.Limit
+			}
+			return shard.Response{}, false
+		}
+	})
+	tx := must(c.Begin(t.Context()))
+	for _, key := range keys("b", "c", "d", "e") {
+		check(tx.Put(key, nil))
+	}
+	check(errors.Join(tx.Delete([]byte("a")), tx.Delete([]byte("f"))))
+	if rows := keysOf(t, tx.Scan(client.ScanOptions{Limit: 2})); rows != "b c" || limit != 3 {
+		t.Errorf("rows %q, of %d that were requested", rows, limit)
+	}
+}
