@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/sharedlease"
 )
@@ -121,8 +122,10 @@ func (s *sharedKeys) deletions(all *extent, spans []shard.Span) (batches []delet
 	return batches
 }
 
-// fitsBatch reports whether one batch can name the keys. It leaves room for what a transaction adds to the request.
+// fitsBatch reports whether one batch can name the keys, at any cluster version. It leaves room for what a transaction
+// adds to the request.
 func fitsBatch(keys []shard.LeasedKey, closed shard.Revision) bool {
 	c := deleteCommand(keys, closed)
-	return c.Check() == nil && len(shard.AppendCommand(nil, &c)) <= shard.DecisionBytesMax
+	return c.Check() == nil && c.ClusterVersion() == clusterversion.Oldest &&
+		len(shard.AppendCommand(nil, &c)) <= shard.DecisionBytesMax
 }
