@@ -166,6 +166,11 @@ func TestChecks(t *testing.T) {
 			f.now.Leaderless, f.now.UnderReplicated, f.settings, f.placementRuns = 2, 2, nil, false
 			f.metaShardErrors = []string{"the meta shard has no known leader"}
 		}, []string{"critical shards 1, 2|no leader|elected as soon as a quorum|start node 3", "warning node 3|cannot be replaced while the meta shard has no leader"}},
+		{"a shard without a quorum", func(f *clusterState) {
+			silent(f, false)
+			sh := f.now.ShardInfos[1]
+			sh.LeaderNode, sh.Replicas, f.now.Leaderless, f.now.UnderReplicated = 0, sh.Replicas[:1], 1, 1
+		}, []string{"critical shard 2|no leader|start node 3; if addresses|debug recover", "warning node 3"}},
 		{"the view of a minority", func(f *clusterState) {
 			f.now.NodesLive, f.now.ShardInfos[0].LeaderNode = 1, 0
 		}, []string{"note cluster|a node that can reach only 1 of 3 nodes|partitioned"}},

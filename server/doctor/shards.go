@@ -105,11 +105,18 @@ func checkLeaders(s *clusterState) (found []Finding) {
 	if s.allReplicated() {
 		return nil
 	}
-	listed := uint64(0)
+	listed, lacksQuorum := uint64(0), map[uint64]bool{}
+	for _, sh := range s.now.GetShardInfos() {
+		lacksQuorum[shardID(sh)] = sh.GetLeaderNode() == 0 && !s.hasQuorum(sh)
+	}
 	for _, g := range s.groupShards(func(sh *pb.ShardInfo, _ string) bool { return sh.GetLeaderNode() == 0 }) {
 		listed += uint64(len(g.ids))
+		todo := s.startNodesText()
+		if slices.ContainsFunc(g.ids, func(id uint64) bool { return lacksQuorum[id] }) { // the others are electing
+			todo += "; " + s.advice().recoverQuorum
+		}
 		found = append(found, Finding{Severity: Critical, About: shardNames(g.ids), What: noLeaderText, Doing: g.explanation,
-			Todo: s.startNodesText() + "; " + s.advice().recoverQuorum})
+			Todo: todo})
 	}
 	if s.now.GetLeaderless() > listed { // no replica of the meta shard was seen
 		found = append(found, Finding{Severity: Critical, About: "meta shard", What: noLeaderText, Todo: s.startNodesText()})
@@ -118,6 +125,19 @@ func checkLeaders(s *clusterState) (found []Finding) {
 		found[i].Doing = cmp.Or(found[i].Doing, "a leader will be elected as soon as a quorum of replicas is reachable")
 	}
 	return found
+}
+
+// hasQuorum reports whether a quorum of a shard's voters is running. A joint configuration counts as without one.
+func (s *clusterState) hasQuorum(sh *pb.ShardInfo) bool {
+	running := 0
+	for _, member := range sh.GetDescriptor_().GetReplicas() {
+		runs := func(r *pb.ReplicaInfo) bool { return r.GetNode() == member.GetNode() && r.GetStopped() == "" }
+		if shard.Role(member.GetRole()) == shard.Voter && findNode(s.now, member.GetNode()).GetLive() &&
+			slices.ContainsFunc(sh.GetReplicas(), runs) {
+			running++
+		}
+	}
+	return !isJoint(sh.GetDescriptor_()) && 2*running > countVoters(sh)
 }
 
 const noLeaderText = "no leader: keys cannot be read or written"
