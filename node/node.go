@@ -184,6 +184,7 @@ type Node struct {
 	router           *router.Router
 	routers          routerSet
 	directoryUpdater *driver.DirectoryUpdater
+	shardEvents      *driver.EventWriter
 	oracle           *revision.Oracle
 	revisions        *revision.Client
 	cutoffs          *revision.CutoffKeeper
@@ -273,6 +274,8 @@ func New(cfg Config) (*Node, error) {
 	}
 	n.rates = newRates(n)
 	n.directoryUpdater = driver.NewDirectoryUpdater(driver.DirectoryUpdaterConfig{Node: cfg.Identity.Node, Env: cfg.Env, Directory: n.maintenance.catalog, Logger: cfg.Logger})
+	n.shardEvents = driver.NewEventWriter(driver.EventWriterConfig{Env: cfg.Env, Queue: n.queue,
+		Store: n.maintenance.catalog, MayStore: n.StoresShardEvents, UnixNow: cfg.UnixNow, Logger: cfg.Logger})
 	n.driver = driver.New(driver.Config{Env: cfg.Env, Cluster: (*driverCluster)(n), Records: n.maintenance.catalog, Logger: cfg.Logger, UnixNow: cfg.UnixNow,
 		Roster: n.maintenance.catalog, Home: n.maintenance.catalog, Polls: n.maintenance.polls,
 		Crossings: n.maintenance.catalog})
@@ -303,7 +306,7 @@ func New(cfg Config) (*Node, error) {
 		ScanPool:        cfg.Env.NewPool("scans", cores), Counts: cfg.Counts, Sweeps: cfg.Sweeps, Rates: n.rates, WriteBytesMax: cfg.WriteBytesMax,
 		ChecksLeaseRights: n.checksLeaseRights, LeaseRights: n.leases,
 		Lessor: n.lessor, Leases: n.leases, LeasesKnownAlive: n.leases.KnownAlive, MetaRecovered: n.metaRecovered, CommandVersion: cfg.CommandVersion,
-		DescriptorChanged: n.descriptorChanged, LeaderChanged: n.leaderChanged,
+		DescriptorChanged: n.descriptorChanged, LeaderChanged: n.leaderChanged, ShardChanged: n.shardEvents.Add,
 		RoundTrip: &n.roundTrip, Logger: cfg.Logger,
 		SendDatagram: (*datagramSender)(n).SendDatagram, RoutedRevision: n.router.NewestRevision, OwnWrites: ownWrites,
 		Quarantine: n.arbiter.spans, UnixNow: cfg.UnixNow, Overload: &n.overload,
@@ -440,6 +443,7 @@ func (n *Node) Close() {
 	n.stopMaintenance()
 	n.driver.Stop(math.MaxUint64)
 	n.directoryUpdater.Close()
+	n.shardEvents.Close()
 	n.lessor.Close()
 	n.routers.close()
 	n.store.Close()

@@ -13,6 +13,7 @@ import (
 	"github.com/kiloraft/kiloraft/placement/driver"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/quarantine"
+	"github.com/kiloraft/kiloraft/shard/shardevent"
 )
 
 // stepTimeout bounds a membership change, a split, a merge or a transfer at a shard's leader.
@@ -29,6 +30,12 @@ func (n *Node) descriptorChanged(d shard.Descriptor, leading bool, term uint64) 
 		n.driver.Start(term)
 	}
 }
+
+// StoresShardEvents reports whether the cluster's version keeps splits, merges and moves in the meta shard.
+func (n *Node) StoresShardEvents() bool { return n.gate().IsActive(clusterversion.V15) }
+
+// UnstoredShardEvents returns the events that this node has yet to store there, the oldest first.
+func (n *Node) UnstoredShardEvents() []shardevent.Event { return n.shardEvents.Unstored() }
 
 // supervisePlacement stops placement when this node no longer leads the meta shard. Until
 // the next check two drivers may be running. That is safe, because every step names the

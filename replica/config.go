@@ -17,6 +17,7 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/policyseq"
 	"github.com/kiloraft/kiloraft/shard/quarantine"
+	"github.com/kiloraft/kiloraft/shard/shardevent"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
@@ -96,6 +97,8 @@ type Config struct {
 	// DescriptorChanged is called with each applied descriptor, and when this replica begins to
 	// lead, so that the directory can be updated. It must not block.
 	DescriptorChanged func(d shard.Descriptor, leading bool, term uint64)
+	// ShardChanged is called when a leader applies a split, a merge or a change of voters. It must not block.
+	ShardChanged func(shardevent.Event)
 	// MetaRecovered reports whether the meta shard was ever recovered after a lost majority.
 	MetaRecovered func() bool
 	// Cutoffs returns the cutoffs that the node has last read, or false if it has read none yet. Then revisions below

@@ -24,6 +24,7 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/policyseq"
 	"github.com/kiloraft/kiloraft/shard/quarantine"
+	"github.com/kiloraft/kiloraft/shard/shardevent"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
@@ -388,6 +389,7 @@ func nodeConfig(e env.Env, engine *storage.Engine, revisions RevisionClient, poo
 		LeaderChanged:     func(shard.ID, raftgroup.Leadership) {},
 		LeasesKnownAlive:  func([]shard.LeaseID, shard.Revision) bool { return false },
 		MetaRecovered:     func() bool { return false },
+		ShardChanged:      func(shardevent.Event) {},
 		MetaWritten:       func(_, _ []byte) {},
 		RoutedRevision:    func() shard.Revision { return 0 },
 		SendDatagram:      func(shard.NodeID, []byte) bool { return false },

@@ -6,8 +6,8 @@ import (
 
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/replica/machine"
-	"github.com/kiloraft/kiloraft/replica/traffic"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/shardevent"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
@@ -53,17 +53,28 @@ func (m stateMachine) Apply(b *storage.Batch, position raftgroup.Position, op []
 	}
 	if res.Child != nil {
 		m.children = append(m.children, res.Child)
-		m.store.traffic.Events.BorderChanged(m.store.cfg.Env.Now(), traffic.Split, m.shardID, &res.Child.Descriptor)
+		m.reportEvents(shardevent.OfBoundary(shardevent.Split, m.shardID, &res.Child.Descriptor))
 	}
 	if res.Absorbed != nil {
 		m.tracker.Inherit(m.machine.State().Bytes - total)
 		m.mergeCommitted(res.Absorbed)
-		m.store.traffic.Events.BorderChanged(m.store.cfg.Env.Now(), traffic.Merge, m.shardID, res.Absorbed)
+		m.reportEvents(shardevent.OfBoundary(shardevent.Merge, m.shardID, res.Absorbed))
 	}
 	if m.machine.State().Descriptor.Epoch != epoch {
 		m.beginDescriptorChange()
 	}
 	return res, err
+}
+
+// reportEvents passes events on if this replica is the leader, also of what its predecessor has left to it. A follower
+// may apply a change much later, or again after a restart.
+func (m stateMachine) reportEvents(events ...shardevent.Event) {
+	if m.leadership.Load().Leader != m.replicaID {
+		return
+	}
+	for _, e := range events {
+		m.store.cfg.ShardChanged(e)
+	}
 }
 
 // MayWait reports whether a follower may apply an operation later. A split has to create the child
@@ -115,7 +126,7 @@ func (m stateMachine) ApplyMembership(_ *storage.Batch, position raftgroup.Posit
 	before := m.machine.State().Descriptor
 	accepted, res, err := m.machine.ApplyMembership(position, change)
 	if accepted {
-		m.store.traffic.Events.MembershipChanged(m.store.cfg.Env.Now(), &before, &m.machine.State().Descriptor)
+		m.reportEvents(shardevent.OfVoters(&before, &m.machine.State().Descriptor)...)
 		m.beginDescriptorChange()
 	}
 	return accepted, res, err

@@ -7,6 +7,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/shardevent"
 )
 
 func TestDescriptorChanged(t *testing.T) {
@@ -133,5 +134,23 @@ func TestBudget(t *testing.T) {
 	b.release(0)
 	if b.count.Load() != 0 || b.bytes.Load() != 0 {
 		t.Errorf("%d, %d", b.count.Load(), b.bytes.Load())
+	}
+}
+
+func TestOnlyALeaderReportsEvents(t *testing.T) {
+	_, r, g := newTestShard(t)
+	var terms []uint64
+	r.store.cfg.ShardChanged = func(shardevent.Event) { terms = append(terms, r.Leadership().Term) }
+	for _, l := range []raftgroup.Leadership{
+		{Term: 6, Leader: 2, Node: 2},
+		{Term: 7},
+		{Term: 8, Leader: 1, Node: 1}, // it applies what its predecessor has left
+		{Term: 9, Leader: 1, Node: 1, Leading: true},
+	} {
+		g.machine.LeaderChanged(l)
+		stateMachine{r}.reportEvents(shardevent.Event{Kind: shardevent.Split})
+	}
+	if !slices.Equal(terms, []uint64{8, 9}) {
+		t.Errorf("it has reported in the terms %v", terms)
 	}
 }

@@ -13,14 +13,15 @@ import (
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/node"
 	"github.com/kiloraft/kiloraft/node/incident"
+	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/replica/traffic"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/server/internal/history"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// historyDirectoryTimeout bounds the wait for the directory. Without it a heat map names no shards.
-const historyDirectoryTimeout = 2 * time.Second
+// historyRecordsTimeout bounds the wait for the meta shard. Without it a heat map names no shards, and has no events.
+const historyRecordsTimeout = 2 * time.Second
 
 func (s *server) newRecorder() *history.Recorder {
 	return history.NewRecorder(history.RecorderConfig{
@@ -92,12 +93,21 @@ func (s *server) copyHistories(ctx context.Context) error {
 
 func (s *server) newHistory() *history.Service {
 	return history.NewService(history.Config{Recorder: s.recorder, Journal: s.journal,
-		Ask: s.peers.nodeHistory, Heard: s.node.Host().SupportedBy, Shards: s.listShards, WallClock: time.Now})
+		Ask: s.peers.nodeHistory, Heard: s.node.Host().SupportedBy, Shards: s.listShards, WallClock: time.Now,
+		ShardEvents: history.ShardEvents{Stored: s.listShardEvents, Unstored: s.node.UnstoredShardEvents,
+			AreStored: s.node.StoresShardEvents}})
+}
+
+// listShardEvents is history.ShardEvents.Stored.
+func (s *server) listShardEvents(ctx context.Context) (catalog.StoredEvents, error) {
+	ctx, cancel := context.WithTimeout(ctx, historyRecordsTimeout)
+	defer cancel()
+	return await.Result(ctx, s.node.Catalog().ListEvents)
 }
 
 // listShards is history.Config.Shards.
 func (s *server) listShards(ctx context.Context) (shards []*pb.Descriptor) {
-	ctx, cancel := context.WithTimeout(ctx, historyDirectoryTimeout)
+	ctx, cancel := context.WithTimeout(ctx, historyRecordsTimeout)
 	defer cancel()
 	rows, err := await.Result(ctx, s.node.Catalog().ListDirectory)
 	if err != nil {

@@ -4,11 +4,13 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"testing"
 
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/test/kit/clustertest"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
@@ -89,4 +91,44 @@ func TestHistoryOfACluster(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+// A split shows before the cluster is finalized, is stored afterwards, and then outlasts all processes.
+func TestShardEventsAreStoredOnceFinalized(t *testing.T) {
+	cputest.Long(t)
+	c := clustertest.Start(t, clustertest.Config{Nodes: 1, Version: clusterversion.V14})
+	ctx, conn := t.Context(), c.Conn()
+	split := func(key string) {
+		mustServe(pb.NewAdminClient(conn).SplitShard(ctx, &pb.SplitShardRequest{Keys: [][]byte{[]byte(key)}}))
+	}
+	expect := func(want string, warns bool) {
+		t.Helper()
+		clustertest.Eventually(t, "the events have the splits at "+want, func() error {
+			r, err := pb.NewClusterClient(conn).History(ctx, &pb.HistoryRequest{Events: true})
+			var keys []byte
+			for _, e := range r.GetEvents() {
+				if e.Kind == "split" {
+					keys = append(keys, e.ShardEvent.Start[1:]...)
+				}
+			}
+			if err != nil || string(keys) != want || strings.Contains(r.EventsWarning, "upgrade finalize") != warns {
+				return fmt.Errorf("%q, warning %q, %v", keys, r.GetEventsWarning(), err)
+			}
+			return nil
+		})
+	}
+	split("a")
+	expect("a", true)
+	mustServe(pb.NewAdminClient(conn).FinalizeUpgrade(ctx, &pb.FinalizeUpgradeRequest{}))
+	split("b")
+	clustertest.Eventually(t, "the node has stored its events", func() error {
+		r, err := pb.NewPeerClient(conn).NodeHistory(ctx, &pb.NodeHistoryRequest{ClusterEvents: true})
+		if err != nil || len(r.Events) > 0 {
+			return fmt.Errorf("%v, %v", r.GetEvents(), err)
+		}
+		return nil
+	})
+	c.StopNode(0)
+	c.StartNode(0)
+	expect("ab", false)
 }

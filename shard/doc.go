@@ -33,5 +33,6 @@
 //	policyseq     the sequence number of the users and roles, which makes revocations independent of clocks
 //	quarantine    the spans that a consistency check has put in doubt
 //	role          whether a cluster serves or is a standby
+//	shardevent    the splits, merges and moves of shards, as the console shows them
 //	sharedlease   names the leases that puts with a time to live share
 package shard

@@ -3896,10 +3896,12 @@ func (x *HistoryRequest) GetEvents() bool {
 }
 
 type HistoryResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Timeline      *Timeline              `protobuf:"bytes,1,opt,name=timeline,proto3" json:"timeline,omitempty"`
-	Cluster       *Series                `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"` // of the nodes that have figures for a step; the called node has copies of those of dead nodes
-	Events        []*ClusterEvent        `protobuf:"bytes,3,rep,name=events,proto3" json:"events,omitempty"`   // the newest 200 that nodes remember, however old; the oldest first
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Timeline *Timeline              `protobuf:"bytes,1,opt,name=timeline,proto3" json:"timeline,omitempty"`
+	Cluster  *Series                `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"` // of the nodes that have figures for a step; the called node has copies of those of dead nodes
+	// The newest 200 of nodes and settings, 200 of leaders and 200 of shards, however old; the oldest first.
+	Events        []*ClusterEvent `protobuf:"bytes,3,rep,name=events,proto3" json:"events,omitempty"`
+	EventsWarning string          `protobuf:"bytes,4,opt,name=events_warning,json=eventsWarning,proto3" json:"events_warning,omitempty"` // why events of shards are missing, or may get lost; empty: they do not
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3955,19 +3957,27 @@ func (x *HistoryResponse) GetEvents() []*ClusterEvent {
 	return nil
 }
 
-// ClusterEvent is a change of leaders, of a node or of a setting.
+func (x *HistoryResponse) GetEventsWarning() string {
+	if x != nil {
+		return x.EventsWarning
+	}
+	return ""
+}
+
+// ClusterEvent is a change of leaders, of shards, of a node or of a setting.
 type ClusterEvent struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`                                 // "joined", "restarted", "removed", "silent" or "heard" of a node; "leaders"; "setting"
+	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`                                 // "joined", "restarted", "removed", "silent" or "heard" of a node; "leaders"; "setting"; that of a ShardEvent
 	Unix          float64                `protobuf:"fixed64,2,opt,name=unix,proto3" json:"unix,omitempty"`                               // when a node first saw it, by the clock of the called node
 	AgeSeconds    float64                `protobuf:"fixed64,3,opt,name=age_seconds,json=ageSeconds,proto3" json:"age_seconds,omitempty"` // in place of unix, between nodes
-	Node          uint64                 `protobuf:"varint,4,opt,name=node,proto3" json:"node,omitempty"`                                // of "leaders": the new one
-	SourceNode    uint64                 `protobuf:"varint,5,opt,name=source_node,json=sourceNode,proto3" json:"source_node,omitempty"`  // of "leaders": the former one
-	Shards        []uint64               `protobuf:"varint,6,rep,packed,name=shards,proto3" json:"shards,omitempty"`                     // of "leaders": the first few
+	Node          uint64                 `protobuf:"varint,4,opt,name=node,proto3" json:"node,omitempty"`                                // of "leaders": the new one; of a ShardEvent: its target
+	SourceNode    uint64                 `protobuf:"varint,5,opt,name=source_node,json=sourceNode,proto3" json:"source_node,omitempty"`  // of "leaders": the former one; of a ShardEvent: its source
+	Shards        []uint64               `protobuf:"varint,6,rep,packed,name=shards,proto3" json:"shards,omitempty"`                     // of "leaders" and ShardEvents: the first few; of splits and merges the right ones
 	Count         uint32                 `protobuf:"varint,7,opt,name=count,proto3" json:"count,omitempty"`                              // of all these shards
 	Name          string                 `protobuf:"bytes,8,opt,name=name,proto3" json:"name,omitempty"`                                 // of the setting
 	Value         string                 `protobuf:"bytes,9,opt,name=value,proto3" json:"value,omitempty"`                               // of the setting; of "restarted": the incarnation
-	Observers     []uint64               `protobuf:"varint,10,rep,packed,name=observers,proto3" json:"observers,omitempty"`              // the nodes that have seen it
+	Observers     []uint64               `protobuf:"varint,10,rep,packed,name=observers,proto3" json:"observers,omitempty"`              // the nodes that have seen it; empty for a ShardEvent
+	ShardEvent    *ShardEvent            `protobuf:"bytes,11,opt,name=shard_event,json=shardEvent,proto3" json:"shard_event,omitempty"`  // that of the first shard
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4068,6 +4078,13 @@ func (x *ClusterEvent) GetValue() string {
 func (x *ClusterEvent) GetObservers() []uint64 {
 	if x != nil {
 		return x.Observers
+	}
+	return nil
+}
+
+func (x *ClusterEvent) GetShardEvent() *ShardEvent {
+	if x != nil {
+		return x.ShardEvent
 	}
 	return nil
 }
@@ -5092,9 +5109,9 @@ type NodeHistoryRequest struct {
 	Rows            [][]byte               `protobuf:"bytes,6,rep,name=rows,proto3" json:"rows,omitempty"`      // the full keys at which rows start, in order
 	Start           []byte                 `protobuf:"bytes,7,opt,name=start,proto3" json:"start,omitempty"`    // with sample or rows: only the full keys in [start, end)
 	End             []byte                 `protobuf:"bytes,8,opt,name=end,proto3" json:"end,omitempty"`
-	Copies          bool                   `protobuf:"varint,9,opt,name=copies,proto3" json:"copies,omitempty"` // with series: also the node's copies of the figures of all nodes
-	ClusterEvents   bool                   `protobuf:"varint,10,opt,name=cluster_events,json=clusterEvents,proto3" json:"cluster_events,omitempty"`
-	Keys            bool                   `protobuf:"varint,11,opt,name=keys,proto3" json:"keys,omitempty"` // with series: steps have their keys
+	Copies          bool                   `protobuf:"varint,9,opt,name=copies,proto3" json:"copies,omitempty"`                                     // with series: also the node's copies of the figures of all nodes
+	ClusterEvents   bool                   `protobuf:"varint,10,opt,name=cluster_events,json=clusterEvents,proto3" json:"cluster_events,omitempty"` // asks for these and events
+	Keys            bool                   `protobuf:"varint,11,opt,name=keys,proto3" json:"keys,omitempty"`                                        // with series: steps have their keys
 	Callers         *CallersRequest        `protobuf:"bytes,12,opt,name=callers,proto3" json:"callers,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -5221,8 +5238,8 @@ type NodeHistoryResponse struct {
 	Restarted     bool                   `protobuf:"varint,3,opt,name=restarted,proto3" json:"restarted,omitempty"`                      // the node ran before its figures begin
 	AgeSeconds    float64                `protobuf:"fixed64,4,opt,name=age_seconds,json=ageSeconds,proto3" json:"age_seconds,omitempty"` // of its oldest figures
 	Steps         []*NodeStep            `protobuf:"bytes,5,rep,name=steps,proto3" json:"steps,omitempty"`
-	Keys          []*HotKey              `protobuf:"bytes,6,rep,name=keys,proto3" json:"keys,omitempty"` // a sample of the keys of all steps
-	Events        []*ShardEvent          `protobuf:"bytes,7,rep,name=events,proto3" json:"events,omitempty"`
+	Keys          []*HotKey              `protobuf:"bytes,6,rep,name=keys,proto3" json:"keys,omitempty"`     // a sample of the keys of all steps
+	Events        []*ShardEvent          `protobuf:"bytes,7,rep,name=events,proto3" json:"events,omitempty"` // that the node has not stored in the meta shard
 	EventsOmitted bool                   `protobuf:"varint,8,opt,name=events_omitted,json=eventsOmitted,proto3" json:"events_omitted,omitempty"`
 	// Each has node_id and steps. Unless it is restarted, age_seconds says when that node joined.
 	Copies        []*NodeHistoryResponse `protobuf:"bytes,9,rep,name=copies,proto3" json:"copies,omitempty"`
@@ -13121,11 +13138,12 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x0eHistoryRequest\x12\x18\n" +
 	"\aseconds\x18\x01 \x01(\rR\aseconds\x12\x17\n" +
 	"\aby_node\x18\x02 \x01(\bR\x06byNode\x12\x16\n" +
-	"\x06events\x18\x03 \x01(\bR\x06events\"\xa6\x01\n" +
+	"\x06events\x18\x03 \x01(\bR\x06events\"\xcd\x01\n" +
 	"\x0fHistoryResponse\x121\n" +
 	"\btimeline\x18\x01 \x01(\v2\x15.kiloraft.v1.TimelineR\btimeline\x12-\n" +
 	"\acluster\x18\x02 \x01(\v2\x13.kiloraft.v1.SeriesR\acluster\x121\n" +
-	"\x06events\x18\x03 \x03(\v2\x19.kiloraft.v1.ClusterEventR\x06events\"\x82\x02\n" +
+	"\x06events\x18\x03 \x03(\v2\x19.kiloraft.v1.ClusterEventR\x06events\x12%\n" +
+	"\x0eevents_warning\x18\x04 \x01(\tR\reventsWarning\"\xbc\x02\n" +
 	"\fClusterEvent\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04unix\x18\x02 \x01(\x01R\x04unix\x12\x1f\n" +
@@ -13139,7 +13157,9 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x04name\x18\b \x01(\tR\x04name\x12\x14\n" +
 	"\x05value\x18\t \x01(\tR\x05value\x12\x1c\n" +
 	"\tobservers\x18\n" +
-	" \x03(\x04R\tobservers\"\xb7\x01\n" +
+	" \x03(\x04R\tobservers\x128\n" +
+	"\vshard_event\x18\v \x01(\v2\x17.kiloraft.v1.ShardEventR\n" +
+	"shardEvent\"\xb7\x01\n" +
 	"\bTimeline\x12\x1d\n" +
 	"\n" +
 	"start_unix\x18\x01 \x01(\x01R\tstartUnix\x12!\n" +
@@ -14158,220 +14178,221 @@ var file_api_kiloraft_proto_depIdxs = []int32{
 	50,  // 39: kiloraft.v1.HistoryResponse.timeline:type_name -> kiloraft.v1.Timeline
 	52,  // 40: kiloraft.v1.HistoryResponse.cluster:type_name -> kiloraft.v1.Series
 	49,  // 41: kiloraft.v1.HistoryResponse.events:type_name -> kiloraft.v1.ClusterEvent
-	51,  // 42: kiloraft.v1.Timeline.nodes:type_name -> kiloraft.v1.HistoryNode
-	52,  // 43: kiloraft.v1.HistoryNode.series:type_name -> kiloraft.v1.Series
-	55,  // 44: kiloraft.v1.CallersResponse.callers:type_name -> kiloraft.v1.CallerRow
-	50,  // 45: kiloraft.v1.HeatMapResponse.timeline:type_name -> kiloraft.v1.Timeline
-	58,  // 46: kiloraft.v1.HeatMapResponse.rows:type_name -> kiloraft.v1.HeatRow
-	59,  // 47: kiloraft.v1.HeatMapResponse.events:type_name -> kiloraft.v1.HeatEvent
-	60,  // 48: kiloraft.v1.HeatEvent.event:type_name -> kiloraft.v1.ShardEvent
-	53,  // 49: kiloraft.v1.NodeHistoryRequest.callers:type_name -> kiloraft.v1.CallersRequest
-	63,  // 50: kiloraft.v1.NodeHistoryResponse.steps:type_name -> kiloraft.v1.NodeStep
-	43,  // 51: kiloraft.v1.NodeHistoryResponse.keys:type_name -> kiloraft.v1.HotKey
-	60,  // 52: kiloraft.v1.NodeHistoryResponse.events:type_name -> kiloraft.v1.ShardEvent
-	62,  // 53: kiloraft.v1.NodeHistoryResponse.copies:type_name -> kiloraft.v1.NodeHistoryResponse
-	49,  // 54: kiloraft.v1.NodeHistoryResponse.cluster_events:type_name -> kiloraft.v1.ClusterEvent
-	54,  // 55: kiloraft.v1.NodeHistoryResponse.callers:type_name -> kiloraft.v1.CallersResponse
-	65,  // 56: kiloraft.v1.NodeStep.reads:type_name -> kiloraft.v1.Latencies
-	65,  // 57: kiloraft.v1.NodeStep.writes:type_name -> kiloraft.v1.Latencies
-	64,  // 58: kiloraft.v1.NodeStep.keys:type_name -> kiloraft.v1.StepKeys
-	65,  // 59: kiloraft.v1.NodeStep.client_reads:type_name -> kiloraft.v1.Latencies
-	65,  // 60: kiloraft.v1.NodeStep.client_writes:type_name -> kiloraft.v1.Latencies
-	66,  // 61: kiloraft.v1.LimitInfo.limit:type_name -> kiloraft.v1.Limit
-	68,  // 62: kiloraft.v1.LimitInfo.quota:type_name -> kiloraft.v1.QuotaUse
-	71,  // 63: kiloraft.v1.LimitInfo.rate:type_name -> kiloraft.v1.RateUse
-	67,  // 64: kiloraft.v1.ListLimitsResponse.limits:type_name -> kiloraft.v1.LimitInfo
-	66,  // 65: kiloraft.v1.SetLimitResponse.limit:type_name -> kiloraft.v1.Limit
-	66,  // 66: kiloraft.v1.SetLimitResponse.previous:type_name -> kiloraft.v1.Limit
-	66,  // 67: kiloraft.v1.RemoveLimitResponse.removed:type_name -> kiloraft.v1.Limit
-	66,  // 68: kiloraft.v1.ImportLimitsRequest.limits:type_name -> kiloraft.v1.Limit
-	66,  // 69: kiloraft.v1.ImportLimitsResponse.left_out:type_name -> kiloraft.v1.Limit
-	80,  // 70: kiloraft.v1.ListSettingsResponse.settings:type_name -> kiloraft.v1.Setting
-	80,  // 71: kiloraft.v1.SetSettingResponse.setting:type_name -> kiloraft.v1.Setting
-	87,  // 72: kiloraft.v1.UsageResponse.usage:type_name -> kiloraft.v1.PrefixUsage
-	87,  // 73: kiloraft.v1.PrefixUsage.children:type_name -> kiloraft.v1.PrefixUsage
-	91,  // 74: kiloraft.v1.InspectKeyResponse.versions:type_name -> kiloraft.v1.KeyVersion
-	41,  // 75: kiloraft.v1.InspectKeyResponse.parts:type_name -> kiloraft.v1.HeldPart
-	90,  // 76: kiloraft.v1.InspectKeyResponse.decisions:type_name -> kiloraft.v1.KeyDecision
-	94,  // 77: kiloraft.v1.TransferLeaderResponse.forecast:type_name -> kiloraft.v1.Forecast
-	95,  // 78: kiloraft.v1.Forecast.changes:type_name -> kiloraft.v1.ForecastChange
-	10,  // 79: kiloraft.v1.JoinResponse.nodes:type_name -> kiloraft.v1.NodeAddress
-	101, // 80: kiloraft.v1.NodeReportRequest.quotas:type_name -> kiloraft.v1.QuotaPoll
-	100, // 81: kiloraft.v1.NodeReportRequest.differences:type_name -> kiloraft.v1.Differences
-	99,  // 82: kiloraft.v1.NodeReportRequest.filter:type_name -> kiloraft.v1.ShardFilter
-	181, // 83: kiloraft.v1.NodeReportRequest.snapshot_limits:type_name -> kiloraft.v1.NodeReportRequest.SnapshotLimitsEntry
-	102, // 84: kiloraft.v1.QuotaPoll.segments:type_name -> kiloraft.v1.QuotaSegment
-	28,  // 85: kiloraft.v1.NodeReportResponse.node:type_name -> kiloraft.v1.NodeInfo
-	38,  // 86: kiloraft.v1.NodeReportResponse.replicas:type_name -> kiloraft.v1.ReplicaInfo
-	107, // 87: kiloraft.v1.NodeReportResponse.placement:type_name -> kiloraft.v1.PlacementReport
-	106, // 88: kiloraft.v1.NodeReportResponse.slow_peers:type_name -> kiloraft.v1.SlowPeer
-	103, // 89: kiloraft.v1.NodeReportResponse.quota_tallies:type_name -> kiloraft.v1.QuotaTally
-	67,  // 90: kiloraft.v1.NodeReportResponse.quotas:type_name -> kiloraft.v1.LimitInfo
-	67,  // 91: kiloraft.v1.NodeReportResponse.rates:type_name -> kiloraft.v1.LimitInfo
-	105, // 92: kiloraft.v1.NodeReportResponse.round_trips:type_name -> kiloraft.v1.PeerRoundTrip
-	108, // 93: kiloraft.v1.PlacementReport.nodes:type_name -> kiloraft.v1.PlacementNode
-	109, // 94: kiloraft.v1.PlacementReport.shards:type_name -> kiloraft.v1.PlacementNote
-	109, // 95: kiloraft.v1.PlacementReport.operations:type_name -> kiloraft.v1.PlacementNote
-	117, // 96: kiloraft.v1.OperationResponse.operation:type_name -> kiloraft.v1.Operation
-	94,  // 97: kiloraft.v1.OperationResponse.forecast:type_name -> kiloraft.v1.Forecast
-	117, // 98: kiloraft.v1.ListOperationsResponse.operations:type_name -> kiloraft.v1.Operation
-	117, // 99: kiloraft.v1.ScatterShardsResponse.operations:type_name -> kiloraft.v1.Operation
-	109, // 100: kiloraft.v1.ScatterShardsResponse.refused:type_name -> kiloraft.v1.PlacementNote
-	109, // 101: kiloraft.v1.ExplainPlacementResponse.shards:type_name -> kiloraft.v1.PlacementNote
-	17,  // 102: kiloraft.v1.ChangeMembershipResponse.descriptor:type_name -> kiloraft.v1.Descriptor
-	126, // 103: kiloraft.v1.SplitShardResponse.splits:type_name -> kiloraft.v1.ShardSplit
-	17,  // 104: kiloraft.v1.ShardSplit.parent:type_name -> kiloraft.v1.Descriptor
-	17,  // 105: kiloraft.v1.ShardSplit.child:type_name -> kiloraft.v1.Descriptor
-	129, // 106: kiloraft.v1.PlanSplitResponse.parts:type_name -> kiloraft.v1.SplitPart
-	117, // 107: kiloraft.v1.MergePrefixResponse.operations:type_name -> kiloraft.v1.Operation
-	132, // 108: kiloraft.v1.MergePrefixResponse.staying:type_name -> kiloraft.v1.StayingBorder
-	117, // 109: kiloraft.v1.MergeShardsResponse.operation:type_name -> kiloraft.v1.Operation
-	94,  // 110: kiloraft.v1.MergeShardsResponse.forecast:type_name -> kiloraft.v1.Forecast
-	17,  // 111: kiloraft.v1.MergeShardsResponse.left:type_name -> kiloraft.v1.Descriptor
-	17,  // 112: kiloraft.v1.MergeShardsResponse.right:type_name -> kiloraft.v1.Descriptor
-	137, // 113: kiloraft.v1.UnsplitShardsResponse.borders:type_name -> kiloraft.v1.Border
-	16,  // 114: kiloraft.v1.PeerSplitShardRequest.epoch:type_name -> kiloraft.v1.Epoch
-	17,  // 115: kiloraft.v1.PeerSplitShardResponse.parent:type_name -> kiloraft.v1.Descriptor
-	17,  // 116: kiloraft.v1.PeerSplitShardResponse.children:type_name -> kiloraft.v1.Descriptor
-	146, // 117: kiloraft.v1.ExportLeasesResponse.leases:type_name -> kiloraft.v1.GrantedLease
-	146, // 118: kiloraft.v1.ImportLeasesRequest.leases:type_name -> kiloraft.v1.GrantedLease
-	152, // 119: kiloraft.v1.Backup.copy:type_name -> kiloraft.v1.FullCopy
-	151, // 120: kiloraft.v1.GetBackupResponse.backup:type_name -> kiloraft.v1.Backup
-	153, // 121: kiloraft.v1.GetBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
-	153, // 122: kiloraft.v1.UpdateBackupRequest.expected:type_name -> kiloraft.v1.BackupVersion
-	151, // 123: kiloraft.v1.UpdateBackupRequest.backup:type_name -> kiloraft.v1.Backup
-	151, // 124: kiloraft.v1.UpdateBackupResponse.backup:type_name -> kiloraft.v1.Backup
-	153, // 125: kiloraft.v1.UpdateBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
-	151, // 126: kiloraft.v1.StopBackupResponse.stopped:type_name -> kiloraft.v1.Backup
-	161, // 127: kiloraft.v1.Restore.progress:type_name -> kiloraft.v1.RestoreProgress
-	160, // 128: kiloraft.v1.BeginRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	160, // 129: kiloraft.v1.GetRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	161, // 130: kiloraft.v1.UpdateRestoreRequest.progress:type_name -> kiloraft.v1.RestoreProgress
-	160, // 131: kiloraft.v1.UpdateRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	170, // 132: kiloraft.v1.PutPrefixRestoreRequest.restore:type_name -> kiloraft.v1.PrefixRestore
-	170, // 133: kiloraft.v1.ListPrefixRestoresResponse.restores:type_name -> kiloraft.v1.PrefixRestore
-	170, // 134: kiloraft.v1.RemovePrefixRestoreRequest.replaced:type_name -> kiloraft.v1.PrefixRestore
-	170, // 135: kiloraft.v1.RemovePrefixRestoreResponse.removed:type_name -> kiloraft.v1.PrefixRestore
-	151, // 136: kiloraft.v1.BackupStatus.backup:type_name -> kiloraft.v1.Backup
-	160, // 137: kiloraft.v1.BackupStatus.restore:type_name -> kiloraft.v1.Restore
-	170, // 138: kiloraft.v1.BackupStatus.prefix_restores:type_name -> kiloraft.v1.PrefixRestore
-	6,   // 139: kiloraft.v1.Cluster.Info:input_type -> kiloraft.v1.InfoRequest
-	20,  // 140: kiloraft.v1.Cluster.Status:input_type -> kiloraft.v1.StatusRequest
-	26,  // 141: kiloraft.v1.Cluster.ListNodes:input_type -> kiloraft.v1.ListNodesRequest
-	35,  // 142: kiloraft.v1.Cluster.ListShards:input_type -> kiloraft.v1.ListShardsRequest
-	47,  // 143: kiloraft.v1.Cluster.History:input_type -> kiloraft.v1.HistoryRequest
-	56,  // 144: kiloraft.v1.Cluster.HeatMap:input_type -> kiloraft.v1.HeatMapRequest
-	78,  // 145: kiloraft.v1.Cluster.ListSettings:input_type -> kiloraft.v1.ListSettingsRequest
-	69,  // 146: kiloraft.v1.Cluster.ListLimits:input_type -> kiloraft.v1.ListLimitsRequest
-	88,  // 147: kiloraft.v1.Cluster.InspectKey:input_type -> kiloraft.v1.InspectKeyRequest
-	85,  // 148: kiloraft.v1.Cluster.Usage:input_type -> kiloraft.v1.UsageRequest
-	115, // 149: kiloraft.v1.Cluster.ListOperations:input_type -> kiloraft.v1.ListOperationsRequest
-	120, // 150: kiloraft.v1.Cluster.ExplainPlacement:input_type -> kiloraft.v1.ExplainPlacementRequest
-	53,  // 151: kiloraft.v1.Diagnosis.Callers:input_type -> kiloraft.v1.CallersRequest
-	127, // 152: kiloraft.v1.Diagnosis.PlanSplit:input_type -> kiloraft.v1.PlanSplitRequest
-	12,  // 153: kiloraft.v1.Admin.Init:input_type -> kiloraft.v1.InitRequest
-	92,  // 154: kiloraft.v1.Admin.TransferLeader:input_type -> kiloraft.v1.TransferLeaderRequest
-	81,  // 155: kiloraft.v1.Admin.SetSetting:input_type -> kiloraft.v1.SetSettingRequest
-	72,  // 156: kiloraft.v1.Admin.SetLimit:input_type -> kiloraft.v1.SetLimitRequest
-	74,  // 157: kiloraft.v1.Admin.RemoveLimit:input_type -> kiloraft.v1.RemoveLimitRequest
-	110, // 158: kiloraft.v1.Admin.ChangeReplicas:input_type -> kiloraft.v1.ChangeReplicasRequest
-	111, // 159: kiloraft.v1.Admin.DrainNode:input_type -> kiloraft.v1.DrainNodeRequest
-	112, // 160: kiloraft.v1.Admin.DecommissionNode:input_type -> kiloraft.v1.DecommissionNodeRequest
-	113, // 161: kiloraft.v1.Admin.CancelOperation:input_type -> kiloraft.v1.CancelOperationRequest
-	118, // 162: kiloraft.v1.Admin.ScatterShards:input_type -> kiloraft.v1.ScatterShardsRequest
-	130, // 163: kiloraft.v1.Admin.ScatterPrefix:input_type -> kiloraft.v1.PrefixRequest
-	83,  // 164: kiloraft.v1.Admin.CheckShard:input_type -> kiloraft.v1.CheckShardRequest
-	124, // 165: kiloraft.v1.Admin.SplitShard:input_type -> kiloraft.v1.SplitShardRequest
-	133, // 166: kiloraft.v1.Admin.MergeShards:input_type -> kiloraft.v1.MergeShardsRequest
-	130, // 167: kiloraft.v1.Admin.MergePrefix:input_type -> kiloraft.v1.PrefixRequest
-	135, // 168: kiloraft.v1.Admin.UnsplitShards:input_type -> kiloraft.v1.UnsplitShardsRequest
-	24,  // 169: kiloraft.v1.Admin.AdvanceRevision:input_type -> kiloraft.v1.AdvanceRevisionRequest
-	14,  // 170: kiloraft.v1.Admin.FinalizeUpgrade:input_type -> kiloraft.v1.FinalizeUpgradeRequest
-	142, // 171: kiloraft.v1.Admin.ExportPolicy:input_type -> kiloraft.v1.ExportPolicyRequest
-	147, // 172: kiloraft.v1.Admin.ExportLeases:input_type -> kiloraft.v1.ExportLeasesRequest
-	154, // 173: kiloraft.v1.Admin.GetBackup:input_type -> kiloraft.v1.GetBackupRequest
-	156, // 174: kiloraft.v1.Admin.UpdateBackup:input_type -> kiloraft.v1.UpdateBackupRequest
-	158, // 175: kiloraft.v1.Admin.StopBackup:input_type -> kiloraft.v1.StopBackupRequest
-	162, // 176: kiloraft.v1.Admin.BeginRestore:input_type -> kiloraft.v1.BeginRestoreRequest
-	164, // 177: kiloraft.v1.Admin.GetRestore:input_type -> kiloraft.v1.GetRestoreRequest
-	166, // 178: kiloraft.v1.Admin.UpdateRestore:input_type -> kiloraft.v1.UpdateRestoreRequest
-	149, // 179: kiloraft.v1.Admin.ImportLeases:input_type -> kiloraft.v1.ImportLeasesRequest
-	144, // 180: kiloraft.v1.Admin.ImportPolicy:input_type -> kiloraft.v1.ImportPolicyRequest
-	76,  // 181: kiloraft.v1.Admin.ImportLimits:input_type -> kiloraft.v1.ImportLimitsRequest
-	168, // 182: kiloraft.v1.Admin.EndRestore:input_type -> kiloraft.v1.EndRestoreRequest
-	171, // 183: kiloraft.v1.Admin.PutPrefixRestore:input_type -> kiloraft.v1.PutPrefixRestoreRequest
-	173, // 184: kiloraft.v1.Admin.ListPrefixRestores:input_type -> kiloraft.v1.ListPrefixRestoresRequest
-	175, // 185: kiloraft.v1.Admin.RemovePrefixRestore:input_type -> kiloraft.v1.RemovePrefixRestoreRequest
-	96,  // 186: kiloraft.v1.Peer.Join:input_type -> kiloraft.v1.JoinRequest
-	98,  // 187: kiloraft.v1.Peer.NodeReport:input_type -> kiloraft.v1.NodeReportRequest
-	61,  // 188: kiloraft.v1.Peer.NodeHistory:input_type -> kiloraft.v1.NodeHistoryRequest
-	122, // 189: kiloraft.v1.Peer.ChangeMembership:input_type -> kiloraft.v1.ChangeMembershipRequest
-	138, // 190: kiloraft.v1.Peer.SplitShard:input_type -> kiloraft.v1.PeerSplitShardRequest
-	140, // 191: kiloraft.v1.Peer.TransferShard:input_type -> kiloraft.v1.TransferShardRequest
-	2,   // 192: kiloraft.v1.Peer.RefreshPolicy:input_type -> kiloraft.v1.RefreshPolicyRequest
-	4,   // 193: kiloraft.v1.Peer.RefreshLimits:input_type -> kiloraft.v1.RefreshLimitsRequest
-	0,   // 194: kiloraft.v1.Debug.Capture:input_type -> kiloraft.v1.CaptureRequest
-	8,   // 195: kiloraft.v1.Cluster.Info:output_type -> kiloraft.v1.InfoResponse
-	21,  // 196: kiloraft.v1.Cluster.Status:output_type -> kiloraft.v1.StatusResponse
-	27,  // 197: kiloraft.v1.Cluster.ListNodes:output_type -> kiloraft.v1.ListNodesResponse
-	36,  // 198: kiloraft.v1.Cluster.ListShards:output_type -> kiloraft.v1.ListShardsResponse
-	48,  // 199: kiloraft.v1.Cluster.History:output_type -> kiloraft.v1.HistoryResponse
-	57,  // 200: kiloraft.v1.Cluster.HeatMap:output_type -> kiloraft.v1.HeatMapResponse
-	79,  // 201: kiloraft.v1.Cluster.ListSettings:output_type -> kiloraft.v1.ListSettingsResponse
-	70,  // 202: kiloraft.v1.Cluster.ListLimits:output_type -> kiloraft.v1.ListLimitsResponse
-	89,  // 203: kiloraft.v1.Cluster.InspectKey:output_type -> kiloraft.v1.InspectKeyResponse
-	86,  // 204: kiloraft.v1.Cluster.Usage:output_type -> kiloraft.v1.UsageResponse
-	116, // 205: kiloraft.v1.Cluster.ListOperations:output_type -> kiloraft.v1.ListOperationsResponse
-	121, // 206: kiloraft.v1.Cluster.ExplainPlacement:output_type -> kiloraft.v1.ExplainPlacementResponse
-	54,  // 207: kiloraft.v1.Diagnosis.Callers:output_type -> kiloraft.v1.CallersResponse
-	128, // 208: kiloraft.v1.Diagnosis.PlanSplit:output_type -> kiloraft.v1.PlanSplitResponse
-	13,  // 209: kiloraft.v1.Admin.Init:output_type -> kiloraft.v1.InitResponse
-	93,  // 210: kiloraft.v1.Admin.TransferLeader:output_type -> kiloraft.v1.TransferLeaderResponse
-	82,  // 211: kiloraft.v1.Admin.SetSetting:output_type -> kiloraft.v1.SetSettingResponse
-	73,  // 212: kiloraft.v1.Admin.SetLimit:output_type -> kiloraft.v1.SetLimitResponse
-	75,  // 213: kiloraft.v1.Admin.RemoveLimit:output_type -> kiloraft.v1.RemoveLimitResponse
-	114, // 214: kiloraft.v1.Admin.ChangeReplicas:output_type -> kiloraft.v1.OperationResponse
-	114, // 215: kiloraft.v1.Admin.DrainNode:output_type -> kiloraft.v1.OperationResponse
-	114, // 216: kiloraft.v1.Admin.DecommissionNode:output_type -> kiloraft.v1.OperationResponse
-	114, // 217: kiloraft.v1.Admin.CancelOperation:output_type -> kiloraft.v1.OperationResponse
-	119, // 218: kiloraft.v1.Admin.ScatterShards:output_type -> kiloraft.v1.ScatterShardsResponse
-	119, // 219: kiloraft.v1.Admin.ScatterPrefix:output_type -> kiloraft.v1.ScatterShardsResponse
-	84,  // 220: kiloraft.v1.Admin.CheckShard:output_type -> kiloraft.v1.CheckShardResponse
-	125, // 221: kiloraft.v1.Admin.SplitShard:output_type -> kiloraft.v1.SplitShardResponse
-	134, // 222: kiloraft.v1.Admin.MergeShards:output_type -> kiloraft.v1.MergeShardsResponse
-	131, // 223: kiloraft.v1.Admin.MergePrefix:output_type -> kiloraft.v1.MergePrefixResponse
-	136, // 224: kiloraft.v1.Admin.UnsplitShards:output_type -> kiloraft.v1.UnsplitShardsResponse
-	25,  // 225: kiloraft.v1.Admin.AdvanceRevision:output_type -> kiloraft.v1.AdvanceRevisionResponse
-	15,  // 226: kiloraft.v1.Admin.FinalizeUpgrade:output_type -> kiloraft.v1.FinalizeUpgradeResponse
-	143, // 227: kiloraft.v1.Admin.ExportPolicy:output_type -> kiloraft.v1.ExportPolicyResponse
-	148, // 228: kiloraft.v1.Admin.ExportLeases:output_type -> kiloraft.v1.ExportLeasesResponse
-	155, // 229: kiloraft.v1.Admin.GetBackup:output_type -> kiloraft.v1.GetBackupResponse
-	157, // 230: kiloraft.v1.Admin.UpdateBackup:output_type -> kiloraft.v1.UpdateBackupResponse
-	159, // 231: kiloraft.v1.Admin.StopBackup:output_type -> kiloraft.v1.StopBackupResponse
-	163, // 232: kiloraft.v1.Admin.BeginRestore:output_type -> kiloraft.v1.BeginRestoreResponse
-	165, // 233: kiloraft.v1.Admin.GetRestore:output_type -> kiloraft.v1.GetRestoreResponse
-	167, // 234: kiloraft.v1.Admin.UpdateRestore:output_type -> kiloraft.v1.UpdateRestoreResponse
-	150, // 235: kiloraft.v1.Admin.ImportLeases:output_type -> kiloraft.v1.ImportLeasesResponse
-	145, // 236: kiloraft.v1.Admin.ImportPolicy:output_type -> kiloraft.v1.ImportPolicyResponse
-	77,  // 237: kiloraft.v1.Admin.ImportLimits:output_type -> kiloraft.v1.ImportLimitsResponse
-	169, // 238: kiloraft.v1.Admin.EndRestore:output_type -> kiloraft.v1.EndRestoreResponse
-	172, // 239: kiloraft.v1.Admin.PutPrefixRestore:output_type -> kiloraft.v1.PutPrefixRestoreResponse
-	174, // 240: kiloraft.v1.Admin.ListPrefixRestores:output_type -> kiloraft.v1.ListPrefixRestoresResponse
-	176, // 241: kiloraft.v1.Admin.RemovePrefixRestore:output_type -> kiloraft.v1.RemovePrefixRestoreResponse
-	97,  // 242: kiloraft.v1.Peer.Join:output_type -> kiloraft.v1.JoinResponse
-	104, // 243: kiloraft.v1.Peer.NodeReport:output_type -> kiloraft.v1.NodeReportResponse
-	62,  // 244: kiloraft.v1.Peer.NodeHistory:output_type -> kiloraft.v1.NodeHistoryResponse
-	123, // 245: kiloraft.v1.Peer.ChangeMembership:output_type -> kiloraft.v1.ChangeMembershipResponse
-	139, // 246: kiloraft.v1.Peer.SplitShard:output_type -> kiloraft.v1.PeerSplitShardResponse
-	141, // 247: kiloraft.v1.Peer.TransferShard:output_type -> kiloraft.v1.TransferShardResponse
-	3,   // 248: kiloraft.v1.Peer.RefreshPolicy:output_type -> kiloraft.v1.RefreshPolicyResponse
-	5,   // 249: kiloraft.v1.Peer.RefreshLimits:output_type -> kiloraft.v1.RefreshLimitsResponse
-	1,   // 250: kiloraft.v1.Debug.Capture:output_type -> kiloraft.v1.CaptureResponse
-	195, // [195:251] is the sub-list for method output_type
-	139, // [139:195] is the sub-list for method input_type
-	139, // [139:139] is the sub-list for extension type_name
-	139, // [139:139] is the sub-list for extension extendee
-	0,   // [0:139] is the sub-list for field type_name
+	60,  // 42: kiloraft.v1.ClusterEvent.shard_event:type_name -> kiloraft.v1.ShardEvent
+	51,  // 43: kiloraft.v1.Timeline.nodes:type_name -> kiloraft.v1.HistoryNode
+	52,  // 44: kiloraft.v1.HistoryNode.series:type_name -> kiloraft.v1.Series
+	55,  // 45: kiloraft.v1.CallersResponse.callers:type_name -> kiloraft.v1.CallerRow
+	50,  // 46: kiloraft.v1.HeatMapResponse.timeline:type_name -> kiloraft.v1.Timeline
+	58,  // 47: kiloraft.v1.HeatMapResponse.rows:type_name -> kiloraft.v1.HeatRow
+	59,  // 48: kiloraft.v1.HeatMapResponse.events:type_name -> kiloraft.v1.HeatEvent
+	60,  // 49: kiloraft.v1.HeatEvent.event:type_name -> kiloraft.v1.ShardEvent
+	53,  // 50: kiloraft.v1.NodeHistoryRequest.callers:type_name -> kiloraft.v1.CallersRequest
+	63,  // 51: kiloraft.v1.NodeHistoryResponse.steps:type_name -> kiloraft.v1.NodeStep
+	43,  // 52: kiloraft.v1.NodeHistoryResponse.keys:type_name -> kiloraft.v1.HotKey
+	60,  // 53: kiloraft.v1.NodeHistoryResponse.events:type_name -> kiloraft.v1.ShardEvent
+	62,  // 54: kiloraft.v1.NodeHistoryResponse.copies:type_name -> kiloraft.v1.NodeHistoryResponse
+	49,  // 55: kiloraft.v1.NodeHistoryResponse.cluster_events:type_name -> kiloraft.v1.ClusterEvent
+	54,  // 56: kiloraft.v1.NodeHistoryResponse.callers:type_name -> kiloraft.v1.CallersResponse
+	65,  // 57: kiloraft.v1.NodeStep.reads:type_name -> kiloraft.v1.Latencies
+	65,  // 58: kiloraft.v1.NodeStep.writes:type_name -> kiloraft.v1.Latencies
+	64,  // 59: kiloraft.v1.NodeStep.keys:type_name -> kiloraft.v1.StepKeys
+	65,  // 60: kiloraft.v1.NodeStep.client_reads:type_name -> kiloraft.v1.Latencies
+	65,  // 61: kiloraft.v1.NodeStep.client_writes:type_name -> kiloraft.v1.Latencies
+	66,  // 62: kiloraft.v1.LimitInfo.limit:type_name -> kiloraft.v1.Limit
+	68,  // 63: kiloraft.v1.LimitInfo.quota:type_name -> kiloraft.v1.QuotaUse
+	71,  // 64: kiloraft.v1.LimitInfo.rate:type_name -> kiloraft.v1.RateUse
+	67,  // 65: kiloraft.v1.ListLimitsResponse.limits:type_name -> kiloraft.v1.LimitInfo
+	66,  // 66: kiloraft.v1.SetLimitResponse.limit:type_name -> kiloraft.v1.Limit
+	66,  // 67: kiloraft.v1.SetLimitResponse.previous:type_name -> kiloraft.v1.Limit
+	66,  // 68: kiloraft.v1.RemoveLimitResponse.removed:type_name -> kiloraft.v1.Limit
+	66,  // 69: kiloraft.v1.ImportLimitsRequest.limits:type_name -> kiloraft.v1.Limit
+	66,  // 70: kiloraft.v1.ImportLimitsResponse.left_out:type_name -> kiloraft.v1.Limit
+	80,  // 71: kiloraft.v1.ListSettingsResponse.settings:type_name -> kiloraft.v1.Setting
+	80,  // 72: kiloraft.v1.SetSettingResponse.setting:type_name -> kiloraft.v1.Setting
+	87,  // 73: kiloraft.v1.UsageResponse.usage:type_name -> kiloraft.v1.PrefixUsage
+	87,  // 74: kiloraft.v1.PrefixUsage.children:type_name -> kiloraft.v1.PrefixUsage
+	91,  // 75: kiloraft.v1.InspectKeyResponse.versions:type_name -> kiloraft.v1.KeyVersion
+	41,  // 76: kiloraft.v1.InspectKeyResponse.parts:type_name -> kiloraft.v1.HeldPart
+	90,  // 77: kiloraft.v1.InspectKeyResponse.decisions:type_name -> kiloraft.v1.KeyDecision
+	94,  // 78: kiloraft.v1.TransferLeaderResponse.forecast:type_name -> kiloraft.v1.Forecast
+	95,  // 79: kiloraft.v1.Forecast.changes:type_name -> kiloraft.v1.ForecastChange
+	10,  // 80: kiloraft.v1.JoinResponse.nodes:type_name -> kiloraft.v1.NodeAddress
+	101, // 81: kiloraft.v1.NodeReportRequest.quotas:type_name -> kiloraft.v1.QuotaPoll
+	100, // 82: kiloraft.v1.NodeReportRequest.differences:type_name -> kiloraft.v1.Differences
+	99,  // 83: kiloraft.v1.NodeReportRequest.filter:type_name -> kiloraft.v1.ShardFilter
+	181, // 84: kiloraft.v1.NodeReportRequest.snapshot_limits:type_name -> kiloraft.v1.NodeReportRequest.SnapshotLimitsEntry
+	102, // 85: kiloraft.v1.QuotaPoll.segments:type_name -> kiloraft.v1.QuotaSegment
+	28,  // 86: kiloraft.v1.NodeReportResponse.node:type_name -> kiloraft.v1.NodeInfo
+	38,  // 87: kiloraft.v1.NodeReportResponse.replicas:type_name -> kiloraft.v1.ReplicaInfo
+	107, // 88: kiloraft.v1.NodeReportResponse.placement:type_name -> kiloraft.v1.PlacementReport
+	106, // 89: kiloraft.v1.NodeReportResponse.slow_peers:type_name -> kiloraft.v1.SlowPeer
+	103, // 90: kiloraft.v1.NodeReportResponse.quota_tallies:type_name -> kiloraft.v1.QuotaTally
+	67,  // 91: kiloraft.v1.NodeReportResponse.quotas:type_name -> kiloraft.v1.LimitInfo
+	67,  // 92: kiloraft.v1.NodeReportResponse.rates:type_name -> kiloraft.v1.LimitInfo
+	105, // 93: kiloraft.v1.NodeReportResponse.round_trips:type_name -> kiloraft.v1.PeerRoundTrip
+	108, // 94: kiloraft.v1.PlacementReport.nodes:type_name -> kiloraft.v1.PlacementNode
+	109, // 95: kiloraft.v1.PlacementReport.shards:type_name -> kiloraft.v1.PlacementNote
+	109, // 96: kiloraft.v1.PlacementReport.operations:type_name -> kiloraft.v1.PlacementNote
+	117, // 97: kiloraft.v1.OperationResponse.operation:type_name -> kiloraft.v1.Operation
+	94,  // 98: kiloraft.v1.OperationResponse.forecast:type_name -> kiloraft.v1.Forecast
+	117, // 99: kiloraft.v1.ListOperationsResponse.operations:type_name -> kiloraft.v1.Operation
+	117, // 100: kiloraft.v1.ScatterShardsResponse.operations:type_name -> kiloraft.v1.Operation
+	109, // 101: kiloraft.v1.ScatterShardsResponse.refused:type_name -> kiloraft.v1.PlacementNote
+	109, // 102: kiloraft.v1.ExplainPlacementResponse.shards:type_name -> kiloraft.v1.PlacementNote
+	17,  // 103: kiloraft.v1.ChangeMembershipResponse.descriptor:type_name -> kiloraft.v1.Descriptor
+	126, // 104: kiloraft.v1.SplitShardResponse.splits:type_name -> kiloraft.v1.ShardSplit
+	17,  // 105: kiloraft.v1.ShardSplit.parent:type_name -> kiloraft.v1.Descriptor
+	17,  // 106: kiloraft.v1.ShardSplit.child:type_name -> kiloraft.v1.Descriptor
+	129, // 107: kiloraft.v1.PlanSplitResponse.parts:type_name -> kiloraft.v1.SplitPart
+	117, // 108: kiloraft.v1.MergePrefixResponse.operations:type_name -> kiloraft.v1.Operation
+	132, // 109: kiloraft.v1.MergePrefixResponse.staying:type_name -> kiloraft.v1.StayingBorder
+	117, // 110: kiloraft.v1.MergeShardsResponse.operation:type_name -> kiloraft.v1.Operation
+	94,  // 111: kiloraft.v1.MergeShardsResponse.forecast:type_name -> kiloraft.v1.Forecast
+	17,  // 112: kiloraft.v1.MergeShardsResponse.left:type_name -> kiloraft.v1.Descriptor
+	17,  // 113: kiloraft.v1.MergeShardsResponse.right:type_name -> kiloraft.v1.Descriptor
+	137, // 114: kiloraft.v1.UnsplitShardsResponse.borders:type_name -> kiloraft.v1.Border
+	16,  // 115: kiloraft.v1.PeerSplitShardRequest.epoch:type_name -> kiloraft.v1.Epoch
+	17,  // 116: kiloraft.v1.PeerSplitShardResponse.parent:type_name -> kiloraft.v1.Descriptor
+	17,  // 117: kiloraft.v1.PeerSplitShardResponse.children:type_name -> kiloraft.v1.Descriptor
+	146, // 118: kiloraft.v1.ExportLeasesResponse.leases:type_name -> kiloraft.v1.GrantedLease
+	146, // 119: kiloraft.v1.ImportLeasesRequest.leases:type_name -> kiloraft.v1.GrantedLease
+	152, // 120: kiloraft.v1.Backup.copy:type_name -> kiloraft.v1.FullCopy
+	151, // 121: kiloraft.v1.GetBackupResponse.backup:type_name -> kiloraft.v1.Backup
+	153, // 122: kiloraft.v1.GetBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
+	153, // 123: kiloraft.v1.UpdateBackupRequest.expected:type_name -> kiloraft.v1.BackupVersion
+	151, // 124: kiloraft.v1.UpdateBackupRequest.backup:type_name -> kiloraft.v1.Backup
+	151, // 125: kiloraft.v1.UpdateBackupResponse.backup:type_name -> kiloraft.v1.Backup
+	153, // 126: kiloraft.v1.UpdateBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
+	151, // 127: kiloraft.v1.StopBackupResponse.stopped:type_name -> kiloraft.v1.Backup
+	161, // 128: kiloraft.v1.Restore.progress:type_name -> kiloraft.v1.RestoreProgress
+	160, // 129: kiloraft.v1.BeginRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	160, // 130: kiloraft.v1.GetRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	161, // 131: kiloraft.v1.UpdateRestoreRequest.progress:type_name -> kiloraft.v1.RestoreProgress
+	160, // 132: kiloraft.v1.UpdateRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	170, // 133: kiloraft.v1.PutPrefixRestoreRequest.restore:type_name -> kiloraft.v1.PrefixRestore
+	170, // 134: kiloraft.v1.ListPrefixRestoresResponse.restores:type_name -> kiloraft.v1.PrefixRestore
+	170, // 135: kiloraft.v1.RemovePrefixRestoreRequest.replaced:type_name -> kiloraft.v1.PrefixRestore
+	170, // 136: kiloraft.v1.RemovePrefixRestoreResponse.removed:type_name -> kiloraft.v1.PrefixRestore
+	151, // 137: kiloraft.v1.BackupStatus.backup:type_name -> kiloraft.v1.Backup
+	160, // 138: kiloraft.v1.BackupStatus.restore:type_name -> kiloraft.v1.Restore
+	170, // 139: kiloraft.v1.BackupStatus.prefix_restores:type_name -> kiloraft.v1.PrefixRestore
+	6,   // 140: kiloraft.v1.Cluster.Info:input_type -> kiloraft.v1.InfoRequest
+	20,  // 141: kiloraft.v1.Cluster.Status:input_type -> kiloraft.v1.StatusRequest
+	26,  // 142: kiloraft.v1.Cluster.ListNodes:input_type -> kiloraft.v1.ListNodesRequest
+	35,  // 143: kiloraft.v1.Cluster.ListShards:input_type -> kiloraft.v1.ListShardsRequest
+	47,  // 144: kiloraft.v1.Cluster.History:input_type -> kiloraft.v1.HistoryRequest
+	56,  // 145: kiloraft.v1.Cluster.HeatMap:input_type -> kiloraft.v1.HeatMapRequest
+	78,  // 146: kiloraft.v1.Cluster.ListSettings:input_type -> kiloraft.v1.ListSettingsRequest
+	69,  // 147: kiloraft.v1.Cluster.ListLimits:input_type -> kiloraft.v1.ListLimitsRequest
+	88,  // 148: kiloraft.v1.Cluster.InspectKey:input_type -> kiloraft.v1.InspectKeyRequest
+	85,  // 149: kiloraft.v1.Cluster.Usage:input_type -> kiloraft.v1.UsageRequest
+	115, // 150: kiloraft.v1.Cluster.ListOperations:input_type -> kiloraft.v1.ListOperationsRequest
+	120, // 151: kiloraft.v1.Cluster.ExplainPlacement:input_type -> kiloraft.v1.ExplainPlacementRequest
+	53,  // 152: kiloraft.v1.Diagnosis.Callers:input_type -> kiloraft.v1.CallersRequest
+	127, // 153: kiloraft.v1.Diagnosis.PlanSplit:input_type -> kiloraft.v1.PlanSplitRequest
+	12,  // 154: kiloraft.v1.Admin.Init:input_type -> kiloraft.v1.InitRequest
+	92,  // 155: kiloraft.v1.Admin.TransferLeader:input_type -> kiloraft.v1.TransferLeaderRequest
+	81,  // 156: kiloraft.v1.Admin.SetSetting:input_type -> kiloraft.v1.SetSettingRequest
+	72,  // 157: kiloraft.v1.Admin.SetLimit:input_type -> kiloraft.v1.SetLimitRequest
+	74,  // 158: kiloraft.v1.Admin.RemoveLimit:input_type -> kiloraft.v1.RemoveLimitRequest
+	110, // 159: kiloraft.v1.Admin.ChangeReplicas:input_type -> kiloraft.v1.ChangeReplicasRequest
+	111, // 160: kiloraft.v1.Admin.DrainNode:input_type -> kiloraft.v1.DrainNodeRequest
+	112, // 161: kiloraft.v1.Admin.DecommissionNode:input_type -> kiloraft.v1.DecommissionNodeRequest
+	113, // 162: kiloraft.v1.Admin.CancelOperation:input_type -> kiloraft.v1.CancelOperationRequest
+	118, // 163: kiloraft.v1.Admin.ScatterShards:input_type -> kiloraft.v1.ScatterShardsRequest
+	130, // 164: kiloraft.v1.Admin.ScatterPrefix:input_type -> kiloraft.v1.PrefixRequest
+	83,  // 165: kiloraft.v1.Admin.CheckShard:input_type -> kiloraft.v1.CheckShardRequest
+	124, // 166: kiloraft.v1.Admin.SplitShard:input_type -> kiloraft.v1.SplitShardRequest
+	133, // 167: kiloraft.v1.Admin.MergeShards:input_type -> kiloraft.v1.MergeShardsRequest
+	130, // 168: kiloraft.v1.Admin.MergePrefix:input_type -> kiloraft.v1.PrefixRequest
+	135, // 169: kiloraft.v1.Admin.UnsplitShards:input_type -> kiloraft.v1.UnsplitShardsRequest
+	24,  // 170: kiloraft.v1.Admin.AdvanceRevision:input_type -> kiloraft.v1.AdvanceRevisionRequest
+	14,  // 171: kiloraft.v1.Admin.FinalizeUpgrade:input_type -> kiloraft.v1.FinalizeUpgradeRequest
+	142, // 172: kiloraft.v1.Admin.ExportPolicy:input_type -> kiloraft.v1.ExportPolicyRequest
+	147, // 173: kiloraft.v1.Admin.ExportLeases:input_type -> kiloraft.v1.ExportLeasesRequest
+	154, // 174: kiloraft.v1.Admin.GetBackup:input_type -> kiloraft.v1.GetBackupRequest
+	156, // 175: kiloraft.v1.Admin.UpdateBackup:input_type -> kiloraft.v1.UpdateBackupRequest
+	158, // 176: kiloraft.v1.Admin.StopBackup:input_type -> kiloraft.v1.StopBackupRequest
+	162, // 177: kiloraft.v1.Admin.BeginRestore:input_type -> kiloraft.v1.BeginRestoreRequest
+	164, // 178: kiloraft.v1.Admin.GetRestore:input_type -> kiloraft.v1.GetRestoreRequest
+	166, // 179: kiloraft.v1.Admin.UpdateRestore:input_type -> kiloraft.v1.UpdateRestoreRequest
+	149, // 180: kiloraft.v1.Admin.ImportLeases:input_type -> kiloraft.v1.ImportLeasesRequest
+	144, // 181: kiloraft.v1.Admin.ImportPolicy:input_type -> kiloraft.v1.ImportPolicyRequest
+	76,  // 182: kiloraft.v1.Admin.ImportLimits:input_type -> kiloraft.v1.ImportLimitsRequest
+	168, // 183: kiloraft.v1.Admin.EndRestore:input_type -> kiloraft.v1.EndRestoreRequest
+	171, // 184: kiloraft.v1.Admin.PutPrefixRestore:input_type -> kiloraft.v1.PutPrefixRestoreRequest
+	173, // 185: kiloraft.v1.Admin.ListPrefixRestores:input_type -> kiloraft.v1.ListPrefixRestoresRequest
+	175, // 186: kiloraft.v1.Admin.RemovePrefixRestore:input_type -> kiloraft.v1.RemovePrefixRestoreRequest
+	96,  // 187: kiloraft.v1.Peer.Join:input_type -> kiloraft.v1.JoinRequest
+	98,  // 188: kiloraft.v1.Peer.NodeReport:input_type -> kiloraft.v1.NodeReportRequest
+	61,  // 189: kiloraft.v1.Peer.NodeHistory:input_type -> kiloraft.v1.NodeHistoryRequest
+	122, // 190: kiloraft.v1.Peer.ChangeMembership:input_type -> kiloraft.v1.ChangeMembershipRequest
+	138, // 191: kiloraft.v1.Peer.SplitShard:input_type -> kiloraft.v1.PeerSplitShardRequest
+	140, // 192: kiloraft.v1.Peer.TransferShard:input_type -> kiloraft.v1.TransferShardRequest
+	2,   // 193: kiloraft.v1.Peer.RefreshPolicy:input_type -> kiloraft.v1.RefreshPolicyRequest
+	4,   // 194: kiloraft.v1.Peer.RefreshLimits:input_type -> kiloraft.v1.RefreshLimitsRequest
+	0,   // 195: kiloraft.v1.Debug.Capture:input_type -> kiloraft.v1.CaptureRequest
+	8,   // 196: kiloraft.v1.Cluster.Info:output_type -> kiloraft.v1.InfoResponse
+	21,  // 197: kiloraft.v1.Cluster.Status:output_type -> kiloraft.v1.StatusResponse
+	27,  // 198: kiloraft.v1.Cluster.ListNodes:output_type -> kiloraft.v1.ListNodesResponse
+	36,  // 199: kiloraft.v1.Cluster.ListShards:output_type -> kiloraft.v1.ListShardsResponse
+	48,  // 200: kiloraft.v1.Cluster.History:output_type -> kiloraft.v1.HistoryResponse
+	57,  // 201: kiloraft.v1.Cluster.HeatMap:output_type -> kiloraft.v1.HeatMapResponse
+	79,  // 202: kiloraft.v1.Cluster.ListSettings:output_type -> kiloraft.v1.ListSettingsResponse
+	70,  // 203: kiloraft.v1.Cluster.ListLimits:output_type -> kiloraft.v1.ListLimitsResponse
+	89,  // 204: kiloraft.v1.Cluster.InspectKey:output_type -> kiloraft.v1.InspectKeyResponse
+	86,  // 205: kiloraft.v1.Cluster.Usage:output_type -> kiloraft.v1.UsageResponse
+	116, // 206: kiloraft.v1.Cluster.ListOperations:output_type -> kiloraft.v1.ListOperationsResponse
+	121, // 207: kiloraft.v1.Cluster.ExplainPlacement:output_type -> kiloraft.v1.ExplainPlacementResponse
+	54,  // 208: kiloraft.v1.Diagnosis.Callers:output_type -> kiloraft.v1.CallersResponse
+	128, // 209: kiloraft.v1.Diagnosis.PlanSplit:output_type -> kiloraft.v1.PlanSplitResponse
+	13,  // 210: kiloraft.v1.Admin.Init:output_type -> kiloraft.v1.InitResponse
+	93,  // 211: kiloraft.v1.Admin.TransferLeader:output_type -> kiloraft.v1.TransferLeaderResponse
+	82,  // 212: kiloraft.v1.Admin.SetSetting:output_type -> kiloraft.v1.SetSettingResponse
+	73,  // 213: kiloraft.v1.Admin.SetLimit:output_type -> kiloraft.v1.SetLimitResponse
+	75,  // 214: kiloraft.v1.Admin.RemoveLimit:output_type -> kiloraft.v1.RemoveLimitResponse
+	114, // 215: kiloraft.v1.Admin.ChangeReplicas:output_type -> kiloraft.v1.OperationResponse
+	114, // 216: kiloraft.v1.Admin.DrainNode:output_type -> kiloraft.v1.OperationResponse
+	114, // 217: kiloraft.v1.Admin.DecommissionNode:output_type -> kiloraft.v1.OperationResponse
+	114, // 218: kiloraft.v1.Admin.CancelOperation:output_type -> kiloraft.v1.OperationResponse
+	119, // 219: kiloraft.v1.Admin.ScatterShards:output_type -> kiloraft.v1.ScatterShardsResponse
+	119, // 220: kiloraft.v1.Admin.ScatterPrefix:output_type -> kiloraft.v1.ScatterShardsResponse
+	84,  // 221: kiloraft.v1.Admin.CheckShard:output_type -> kiloraft.v1.CheckShardResponse
+	125, // 222: kiloraft.v1.Admin.SplitShard:output_type -> kiloraft.v1.SplitShardResponse
+	134, // 223: kiloraft.v1.Admin.MergeShards:output_type -> kiloraft.v1.MergeShardsResponse
+	131, // 224: kiloraft.v1.Admin.MergePrefix:output_type -> kiloraft.v1.MergePrefixResponse
+	136, // 225: kiloraft.v1.Admin.UnsplitShards:output_type -> kiloraft.v1.UnsplitShardsResponse
+	25,  // 226: kiloraft.v1.Admin.AdvanceRevision:output_type -> kiloraft.v1.AdvanceRevisionResponse
+	15,  // 227: kiloraft.v1.Admin.FinalizeUpgrade:output_type -> kiloraft.v1.FinalizeUpgradeResponse
+	143, // 228: kiloraft.v1.Admin.ExportPolicy:output_type -> kiloraft.v1.ExportPolicyResponse
+	148, // 229: kiloraft.v1.Admin.ExportLeases:output_type -> kiloraft.v1.ExportLeasesResponse
+	155, // 230: kiloraft.v1.Admin.GetBackup:output_type -> kiloraft.v1.GetBackupResponse
+	157, // 231: kiloraft.v1.Admin.UpdateBackup:output_type -> kiloraft.v1.UpdateBackupResponse
+	159, // 232: kiloraft.v1.Admin.StopBackup:output_type -> kiloraft.v1.StopBackupResponse
+	163, // 233: kiloraft.v1.Admin.BeginRestore:output_type -> kiloraft.v1.BeginRestoreResponse
+	165, // 234: kiloraft.v1.Admin.GetRestore:output_type -> kiloraft.v1.GetRestoreResponse
+	167, // 235: kiloraft.v1.Admin.UpdateRestore:output_type -> kiloraft.v1.UpdateRestoreResponse
+	150, // 236: kiloraft.v1.Admin.ImportLeases:output_type -> kiloraft.v1.ImportLeasesResponse
+	145, // 237: kiloraft.v1.Admin.ImportPolicy:output_type -> kiloraft.v1.ImportPolicyResponse
+	77,  // 238: kiloraft.v1.Admin.ImportLimits:output_type -> kiloraft.v1.ImportLimitsResponse
+	169, // 239: kiloraft.v1.Admin.EndRestore:output_type -> kiloraft.v1.EndRestoreResponse
+	172, // 240: kiloraft.v1.Admin.PutPrefixRestore:output_type -> kiloraft.v1.PutPrefixRestoreResponse
+	174, // 241: kiloraft.v1.Admin.ListPrefixRestores:output_type -> kiloraft.v1.ListPrefixRestoresResponse
+	176, // 242: kiloraft.v1.Admin.RemovePrefixRestore:output_type -> kiloraft.v1.RemovePrefixRestoreResponse
+	97,  // 243: kiloraft.v1.Peer.Join:output_type -> kiloraft.v1.JoinResponse
+	104, // 244: kiloraft.v1.Peer.NodeReport:output_type -> kiloraft.v1.NodeReportResponse
+	62,  // 245: kiloraft.v1.Peer.NodeHistory:output_type -> kiloraft.v1.NodeHistoryResponse
+	123, // 246: kiloraft.v1.Peer.ChangeMembership:output_type -> kiloraft.v1.ChangeMembershipResponse
+	139, // 247: kiloraft.v1.Peer.SplitShard:output_type -> kiloraft.v1.PeerSplitShardResponse
+	141, // 248: kiloraft.v1.Peer.TransferShard:output_type -> kiloraft.v1.TransferShardResponse
+	3,   // 249: kiloraft.v1.Peer.RefreshPolicy:output_type -> kiloraft.v1.RefreshPolicyResponse
+	5,   // 250: kiloraft.v1.Peer.RefreshLimits:output_type -> kiloraft.v1.RefreshLimitsResponse
+	1,   // 251: kiloraft.v1.Debug.Capture:output_type -> kiloraft.v1.CaptureResponse
+	196, // [196:252] is the sub-list for method output_type
+	140, // [140:196] is the sub-list for method input_type
+	140, // [140:140] is the sub-list for extension type_name
+	140, // [140:140] is the sub-list for extension extendee
+	0,   // [0:140] is the sub-list for field type_name
 }
 
 func init() { file_api_kiloraft_proto_init() }

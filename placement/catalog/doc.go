@@ -1,7 +1,7 @@
 // Package catalog reads and writes the records of the meta shard: the nodes of the cluster,
 // their states and URLs, etcd's members, the directory of shards, the operations on shards that operators requested, the
 // counters that IDs come from, the cluster version, the settings with their types and bounds, the users
-// and roles, the limits, and the state of the backup and of restores. A caller gives New a KV that routes commands to the meta shard.
+// and roles, the limits, the events of shards, and the state of the backup and of restores. A caller gives New a KV that routes commands to the meta shard.
 //
 // The records are ordinary records of an ordinary shard, without versions. The directory is an
 // index: the authority for a shard's descriptor is the shard's own log.
@@ -13,7 +13,8 @@
 //
 //   - A caller may repeat any method, whatever its outcome was. Records only move forward: a
 //     node's to higher incarnations, a directory record's to newer epochs and terms. A setting has
-//     the value of its last writer. ChangePolicy is the exception: each call is a change of its own.
+//     the value of its last writer. ChangePolicy and StoreEvents are the exceptions: each call is a
+//     change of its own.
 //   - An ID is never allocated twice, not even if the answer was lost.
 //   - A record changes only by compare-and-put with the value that the change was made from. A
 //     record that does not decode is never overwritten.
@@ -26,6 +27,8 @@
 //     the home's locality in that list, and the home's nodes. Only placement writes it, using compare-and-put. A
 //     cluster that has only ever had one site has no such record. The setting itself uses the ordinary format, with up
 //     to 1,024 bytes of text.
+//   - "events/N" (version 15) is one of 512 records with a batch of splits, merges and moves. The counter "id/events"
+//     numbers the batches (events.go).
 //   - The "roster" record (version 8) stores each member's ID, role, name, URLs and takeover step, and the token of the
 //     process that received the ID. Since version 9, it also records whether a promotion is unanswered, and
 //     since version 13 the digest of the member's --initial-cluster-token and the ID as which it was added. Every

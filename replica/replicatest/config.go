@@ -13,6 +13,7 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/policyseq"
 	"github.com/kiloraft/kiloraft/shard/quarantine"
+	"github.com/kiloraft/kiloraft/shard/shardevent"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
@@ -42,6 +43,7 @@ func Config(e env.Env, engine *storage.Engine, pool env.Queue) replica.Config {
 		MetaWritten:       func(_, _ []byte) {},
 		RoutedRevision:    func() shard.Revision { return 0 },
 		SendDatagram:      func(shard.NodeID, []byte) bool { return false },
+		ShardChanged:      func(shardevent.Event) {},
 		UnixNow:           func() uint64 { return 0 },
 		Vouch:             func(shard.NodeID) {},
 	}

@@ -20,7 +20,6 @@ const (
 // Meter measures the traffic of a node. The zero value is ready, and samples no keys. It is safe for concurrent use.
 type Meter struct {
 	Reads, Writes Requests
-	Events        Events
 }
 
 // Of returns the requests among which a command counts, or nil if it does not count.

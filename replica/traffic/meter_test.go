@@ -52,25 +52,3 @@ func TestBatchIsSampledAtItsWrites(t *testing.T) {
 		t.Error(seen)
 	}
 }
-
-func TestEventsAreBounded(t *testing.T) {
-	var e Events
-	for i := range EventsMax + 5 {
-		e.BorderChanged(time.Duration(i), Split, 2, &shard.Descriptor{Span: shard.Span{Start: make([]byte, 1000)}})
-	}
-	if all, dropped := e.All(); !dropped || len(all) != EventsMax || all[0].At != 5 || len(all[0].Start) != KeyBytesMax {
-		t.Errorf("%d events from %v, dropped: %v", len(all), all[0].At, dropped)
-	}
-}
-
-func TestJointChangeIsOneMove(t *testing.T) {
-	var e Events
-	with := func(first, second shard.Role) *shard.Descriptor {
-		return &shard.Descriptor{Replicas: []shard.Replica{{Node: 1, Role: first}, {Node: 4, Role: second}}}
-	}
-	e.MembershipChanged(1, with(shard.Voter, shard.Learner), with(shard.Outgoing, shard.Incoming))
-	e.MembershipChanged(2, with(shard.Outgoing, shard.Incoming), with(shard.Learner, shard.Voter))
-	if all, _ := e.All(); len(all) != 1 || all[0].Kind != Move || all[0].Source != 1 || all[0].Target != 4 {
-		t.Error(all)
-	}
-}

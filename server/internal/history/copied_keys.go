@@ -90,16 +90,15 @@ func (c *copies) lostSlots(v *survey, lost *surveyed) (slots []*slot) {
 	return slots
 }
 
-// shareOfTime returns which part of a node's known time in a survey its lost slots cover.
-func shareOfTime(lost []*slot, v *survey, n *surveyed) float64 {
-	var copied, own time.Duration
+// knownSeconds returns how much of a survey's time a node's lost slots cover, and how much its own answer does.
+func knownSeconds(lost []*slot, v *survey, n *surveyed) (copied, own float64) {
 	for _, s := range lost {
-		copied += s.end - s.start
+		copied += s.seconds()
 	}
 	if n.answer != nil {
-		own = max(v.grid.end()-n.since(), 0)
+		own = max(min(v.grid.end(), v.began)-max(n.since(), v.grid.start), 0).Seconds()
 	}
-	return float64(copied) / float64(max(copied+own, 1))
+	return copied, own
 }
 
 // fillRows completes the answers about the load of rows.

@@ -10,15 +10,45 @@ import (
 )
 
 const (
+	// clusterEventsMax bounds the listed events of leaders, those of shards, and the others. Each have their own bound,
+	// because one cause can have thousands of effects.
 	clusterEventsMax = 200
 	shardsNamedMax   = 5
 	// Events that begin within togetherSeconds may have one cause.
 	togetherSeconds = 10
 )
 
-// clusterEvents merges the journals of all nodes. It returns the newest events, the oldest first.
-func (v *survey) clusterEvents(ctx context.Context) []*pb.ClusterEvent {
-	v.ask(ctx, &pb.NodeHistoryRequest{ClusterEvents: true})
+// allKeys has the keys of all shards, also those of the meta shard.
+var allKeys = shard.Span{Start: shard.SystemSpan().Start, End: shard.UserSpan().End}
+
+// clusterEvents merges the journals of all nodes and the events of shards. It returns the newest, the oldest first.
+func (v *survey) clusterEvents(ctx context.Context) (events []*pb.ClusterEvent, warning string) {
+	ofShards := v.askWithShardEvents(ctx, &pb.NodeHistoryRequest{ClusterEvents: true}, allKeys)
+	var leaders, others []*pb.ClusterEvent
+	for _, e := range v.journalEvents() {
+		if e.Kind == eventLeaders {
+			leaders = append(leaders, e)
+		} else {
+			others = append(others, e)
+		}
+	}
+	for _, class := range [...][]*pb.ClusterEvent{others, v.listShardEvents(ofShards.distinct), leaders} {
+		events = append(events, class[max(len(class)-clusterEventsMax, 0):]...)
+	}
+	slices.SortStableFunc(events, compareTimes)
+	switch {
+	case ofShards.unread:
+		warning = warningUnread
+	case !v.ShardEvents.AreStored():
+		warning = warningNotFinalized
+	}
+	return events, warning
+}
+
+func compareTimes(a, b *pb.ClusterEvent) int { return cmp.Compare(a.Unix, b.Unix) }
+
+// journalEvents merges the journals of the last answers.
+func (v *survey) journalEvents() []*pb.ClusterEvent {
 	var all []*pb.ClusterEvent
 	for _, n := range v.nodes {
 		for _, e := range n.answer.GetClusterEvents() {
@@ -26,9 +56,8 @@ func (v *survey) clusterEvents(ctx context.Context) []*pb.ClusterEvent {
 			all = append(all, e)
 		}
 	}
-	slices.SortStableFunc(all, func(a, b *pb.ClusterEvent) int { return cmp.Compare(a.Unix, b.Unix) })
-	all = groupLeaders(withoutRepeats(all))
-	return all[max(len(all)-clusterEventsMax, 0):]
+	slices.SortStableFunc(all, compareTimes)
+	return groupLeaders(withoutRepeats(all))
 }
 
 // withoutRepeats drops each event that says of its subject what the one before did. Another node has seen the same,
@@ -63,8 +92,7 @@ func groupLeaders(events []*pb.ClusterEvent) (grouped []*pb.ClusterEvent) {
 		if len(e.Shards) > 0 && e.Shards[0] != uint64(shard.MetaID) {
 			way := [2]uint64{e.SourceNode, e.Node}
 			if group := last[way]; group != nil && e.Unix < group.Unix+togetherSeconds {
-				group.Count++
-				group.Shards = append(group.Shards, e.Shards[0])[:min(group.Count, shardsNamedMax)]
+				addShard(group, e.Shards[0])
 				continue
 			}
 			last[way] = e
@@ -72,4 +100,10 @@ func groupLeaders(events []*pb.ClusterEvent) (grouped []*pb.ClusterEvent) {
 		grouped = append(grouped, e)
 	}
 	return grouped
+}
+
+// addShard counts another shard in an event, and names it if it is among the first.
+func addShard(group *pb.ClusterEvent, id uint64) {
+	group.Count++
+	group.Shards = append(group.Shards, id)[:min(group.Count, shardsNamedMax)]
 }

@@ -19,8 +19,6 @@ const (
 	eventsMax                     = 1000
 	// heatMapsMax bounds the heat maps that a node makes at the same time. Other callers wait.
 	heatMapsMax = 4
-	// A key is a row's hot key if it has that much of the row's load, and of all. In an even load some keys are drawn twice by chance.
-	hotKeyOfRowMin, hotKeyOfAllMin = 0.3, 0.01
 )
 
 // HeatMap answers Cluster.HeatMap.
@@ -43,7 +41,7 @@ func (s *Service) HeatMap(ctx context.Context, q *pb.HeatMapRequest) (*pb.HeatMa
 	span := prefixSpan(q.Prefix)
 	directory := make(chan []*pb.Descriptor, 1)
 	go func() { directory <- s.cfg.Shards(ctx) }()
-	v.ask(ctx, &pb.NodeHistoryRequest{Sample: true, Start: span.Start, End: span.End})
+	events := v.askWithShardEvents(ctx, &pb.NodeHistoryRequest{Sample: true, Start: span.Start, End: span.End}, span)
 	keys, shards := v.sampledKeys(span, s.copies), shardsWithin(span, <-directory)
 
 	r := new(pb.HeatMapResponse)
@@ -53,7 +51,7 @@ func (s *Service) HeatMap(ctx context.Context, q *pb.HeatMapRequest) (*pb.HeatMa
 		r.Rows = append(r.Rows, &pb.HeatRow{Start: userKey(row.start), Prefix: userKey(row.prefix)})
 	}
 	describeRows(r.Rows, append(starts[:len(starts):len(starts)], span.End), keys, shards)
-	r.Events, r.EventsOmitted = v.events(starts)
+	r.Events, r.EventsOmitted = v.placeEvents(events, starts)
 
 	v.ask(ctx, &pb.NodeHistoryRequest{Rows: starts, Start: span.Start, End: span.End})
 	s.copies.fillRows(v, starts, span)
@@ -89,28 +87,29 @@ func userKey(full []byte) []byte { return full[min(len(full), 1):] }
 
 // keyLoads is distinct full keys in order, with estimates of their requests.
 type keyLoads struct {
-	keys      [][]byte
-	perSecond []float64
-	total     float64
+	keys     [][]byte
+	requests []float64 // in the time of the survey
+	total    float64
 }
 
 func (v *survey) sampledKeys(span shard.Span, c *copies) (l keyLoads) {
-	perSecond := map[string]float64{}
-	add := func(keys []*pb.HotKey, weight float64) {
+	requests := map[string]float64{}
+	add := func(keys []*pb.HotKey, seconds float64) {
 		for _, k := range keys {
-			if span.Contains(k.Key) && weight > 0 {
-				perSecond[string(k.Key)] += k.PerSecond * weight
+			if span.Contains(k.Key) && seconds > 0 {
+				requests[string(k.Key)] += k.PerSecond * seconds
 			}
 		}
 	}
 	for _, n := range v.nodes {
 		lost := c.lostSlots(v, n)
-		share := shareOfTime(lost, v, n)
-		add(sampleKeys(lost, span), share)
-		add(n.answer.GetKeys(), 1-share)
+		copied, own := knownSeconds(lost, v, n)
+		add(sampleKeys(lost, span), copied)
+		add(n.answer.GetKeys(), own)
 	}
-	for _, key := range slices.Sorted(maps.Keys(perSecond)) {
-		l.keys, l.perSecond, l.total = append(l.keys, []byte(key)), append(l.perSecond, perSecond[key]), l.total+perSecond[key]
+	for _, key := range slices.Sorted(maps.Keys(requests)) {
+		l.keys, l.requests = append(l.keys, []byte(key)), append(l.requests, requests[key])
+		l.total += requests[key]
 	}
 	return l
 }
@@ -148,17 +147,16 @@ func describeRows(rows []*pb.HeatRow, bounds [][]byte, loads keyLoads, shards sh
 	for i, row := range rows {
 		firstShard := indexOf(shards.starts, bounds[i])
 		byShard := make([]float64, max(indexBelow(shards.starts, bounds[i+1])-firstShard, 0)+1)
-		var total, hottest float64
-		var hotKey []byte
+		total, hottest := 0.0, next
 		for ; next < len(loads.keys) && bytes.Compare(loads.keys[next], bounds[i+1]) < 0; next++ {
-			key, load := loads.keys[next], loads.perSecond[next]
+			key, load := loads.keys[next], loads.requests[next]
 			byShard[indexOf(shards.starts, key)-firstShard] += load
-			if total += load; load > hottest {
-				hottest, hotKey = load, key
+			if total += load; load > loads.requests[hottest] {
+				hottest = next
 			}
 		}
-		if hottest >= hotKeyOfRowMin*total && hottest >= hotKeyOfAllMin*loads.total {
-			row.HotKey = userKey(hotKey)
+		if total > 0 && loads.isHot(hottest, shard.UserKey(row.Prefix), total) {
+			row.HotKey = userKey(loads.keys[hottest])
 		}
 		if len(shards.ids) > 0 {
 			row.Shard, row.Shards = shards.ids[firstShard+slices.Index(byShard, slices.Max(byShard))], uint32(len(byShard))
@@ -185,40 +183,14 @@ func (v *survey) ratesOfRow(row int, ratesOf func(*pb.NodeStep) []float32) (rate
 	return rates
 }
 
-// timedEvent is an event with its time by this node's clock.
-type timedEvent struct {
-	*pb.ShardEvent
-	at time.Duration
-}
-
-// distinctEvents returns each event once, the oldest first, with the time at which the first replica applied it.
-func (v *survey) distinctEvents() []timedEvent {
-	type identity struct {
-		kind                                      string
-		shard, right, confVersion, source, target uint64
-	}
-	first := map[identity]timedEvent{}
-	for _, n := range v.nodes {
-		for _, e := range n.answer.GetEvents() {
-			id, at := identity{e.Kind, e.Shard, e.RightShard, e.ConfVersion, e.SourceNode, e.TargetNode}, n.askedAt-seconds(e.AgeSeconds)
-			if known, ok := first[id]; !ok || at < known.at {
-				first[id] = timedEvent{e, at}
-			}
-		}
-	}
-	return slices.SortedFunc(maps.Values(first), func(a, b timedEvent) int {
-		return cmp.Or(cmp.Compare(a.at, b.at), bytes.Compare(a.Start, b.Start))
-	})
-}
-
-// events places the events of the last answers in the rows with these starts.
-func (v *survey) events(starts [][]byte) (events []*pb.HeatEvent, omitted bool) {
+// placeEvents places events in the rows with these starts.
+func (v *survey) placeEvents(found shardEvents, starts [][]byte) (events []*pb.HeatEvent, omitted bool) {
 	type place struct {
 		kind      string
 		step, row int
 	}
 	placed := map[place]*pb.HeatEvent{}
-	for _, e := range v.distinctEvents() {
+	for _, e := range found.distinct {
 		if e.at < v.grid.start || e.at >= v.grid.end() {
 			continue
 		}
@@ -230,6 +202,5 @@ func (v *survey) events(starts [][]byte) (events []*pb.HeatEvent, omitted bool) 
 		placed[p].Count++
 		placed[p].LastRow = max(placed[p].LastRow, uint32(p.row), uint32(indexBelow(starts, e.End)))
 	}
-	omitted = len(events) > eventsMax || slices.ContainsFunc(v.nodes, func(n *surveyed) bool { return n.answer.GetEventsOmitted() })
-	return events[max(len(events)-eventsMax, 0):], omitted
+	return events[max(len(events)-eventsMax, 0):], found.omitted || len(events) > eventsMax
 }

@@ -16,9 +16,11 @@ import (
 	"pgregory.net/rapid"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/replica/traffic"
 	"github.com/kiloraft/kiloraft/server/internal/calls"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/shardevent"
 )
 
 // cluster is nodes on a fake clock, which has another origin on each. Node 1 is the one that is called.
@@ -30,11 +32,16 @@ type cluster struct {
 	failures  map[string]error
 	shards    []*pb.Descriptor
 	*Service
+
+	stored      catalog.StoredEvents
+	storeErr    error
+	unstored    map[shard.NodeID][]shardevent.Event
+	unfinalized bool
 }
 
 func newCluster(nodes int) *cluster {
 	c := &cluster{nodes: map[string]*Recorder{}, addresses: map[shard.NodeID]string{}, failures: map[string]error{}, shards: []*pb.Descriptor{{Id: 2, Start: shard.UserKey(nil)}}}
-	c.services = map[string]*Service{}
+	c.services, c.unstored = map[string]*Service{}, map[shard.NodeID][]shardevent.Event{}
 	for id := range nodes {
 		c.start(id+1, false)
 	}
@@ -45,6 +52,10 @@ func (c *cluster) newService(r *Recorder) *Service {
 	journal := NewJournal(r.cfg.Now, r.cfg.Node, map[bool]uint64{false: 1, true: 2}[r.cfg.Restarted])
 	return NewService(Config{Recorder: r, Journal: journal, Heard: func(shard.NodeID) bool { return true },
 		Shards: func(context.Context) []*pb.Descriptor { return c.shards }, WallClock: func() time.Time { return time.Unix(1e9, 0).Add(c.now) },
+		ShardEvents: ShardEvents{
+			Stored:    func(context.Context) (catalog.StoredEvents, error) { return c.stored, c.storeErr },
+			Unstored:  func() []shardevent.Event { return c.unstored[r.cfg.Node] },
+			AreStored: func() bool { return !c.unfinalized }},
 		Ask: func(_ context.Context, address string, q *pb.NodeHistoryRequest) (*pb.NodeHistoryResponse, error) {
 			if err := c.failures[address]; err != nil {
 				return nil, err
@@ -152,13 +163,11 @@ func TestHeatMapOfTenThousandShards(t *testing.T) {
 			serve(&m.Reads, 1, time.Millisecond, fmt.Sprintf("k%03d", i))
 		}
 	}
-	for _, r := range c.nodes { // the replicas apply one split at different times
-		c.run(10*time.Second, load)
-		r.cfg.Meter.Events.BorderChanged(r.cfg.Now(), traffic.Split, 5002, &shard.Descriptor{ID: 5003, Span: shard.Span{Start: c.shards[5001].Start}})
-	}
+	c.run(10*time.Second, load)
+	c.stored.Events = append(c.stored.Events, c.split(5003, c.shards[5001].Start))
 	c.run(8*time.Minute, load)
 	r, err := c.HeatMap(t.Context(), &pb.HeatMapRequest{})
-	if err != nil || len(r.Rows) > rowsDefault || len(r.Events) != 1 || r.Events[0].Count != 1 || r.Events[0].Unix != 1e9+10 {
+	if err != nil || len(r.Rows) > rowsDefault || len(r.Events) != 1 || r.Events[0].Count != 1 || r.Events[0].Unix != 1e9+10.5 {
 		t.Fatalf("%d rows, events %v, %v", len(r.GetRows()), r.GetEvents(), err)
 	}
 	hot := slices.IndexFunc(r.Rows, func(row *pb.HeatRow) bool { return string(row.HotKey) == "k05000x" })
@@ -179,31 +188,6 @@ func TestHeatMapOfTenThousandShards(t *testing.T) {
 	r, err = c.HeatMap(t.Context(), &pb.HeatMapRequest{Prefix: []byte("k05000")})
 	if err != nil || len(r.Rows) != 1 || r.Rows[0].ReadsPerSecond != nil || r.Rows[0].WritesPerSecond[0] != 100 || r.Rows[0].Shard != 5003 {
 		t.Errorf("of a prefix: %v, %v", r.GetRows(), err)
-	}
-}
-
-func TestRestartDrawsNoEventAgain(t *testing.T) {
-	c := newCluster(2)
-	split := func(node string, right shard.ID) {
-		cfg := c.nodes[node].cfg
-		cfg.Meter.Events.BorderChanged(cfg.Now(), traffic.Split, 2, &shard.Descriptor{ID: right, Span: shard.Span{Start: shard.UserKey([]byte{byte(right)})}})
-	}
-	c.start(2, true)
-	split("2", 3) // from its log; no other node remembers it
-	c.run(10*time.Second, steady)
-	split("1", 4) // a new one
-	split("2", 4)
-	c.run(catchUp, steady)
-	split("2", 5)
-	c.run(10*time.Second, steady)
-
-	r, err := c.HeatMap(t.Context(), &pb.HeatMapRequest{Seconds: 60})
-	var drawn []uint64
-	for _, e := range r.GetEvents() {
-		drawn = append(drawn, e.Event.RightShard)
-	}
-	if want := []uint64{4, 5}; err != nil || !slices.Equal(drawn, want) {
-		t.Errorf("the splits of the shards %v are drawn, want %v: %v", drawn, want, err)
 	}
 }
 

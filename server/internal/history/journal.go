@@ -28,6 +28,9 @@ const (
 // A node's death changes thousands of leaders. These have a bound of their own, or they would displace their cause.
 const leaderEventsMax, otherEventsMax = 4096, 512
 
+// catchUp is how long after its start a node may still learn what has happened while it was away.
+const catchUp = 30 * time.Second
+
 // Journal has the events that one node has seen. It is safe for concurrent use, but only one goroutine calls Observe.
 type Journal struct {
 	now     func() time.Duration
@@ -86,7 +89,7 @@ func (j *Journal) SettingChanged(name, value string) {
 // order of shard, each with its leader's node or 0.
 func (j *Journal) Observe(nodes map[shard.NodeID]NodeState, leaders iter.Seq2[shard.ID, shard.NodeID]) {
 	delete(nodes, j.self)
-	if j.now() >= j.started+catchUp { // before that it learns what has happened while it was away
+	if j.now() >= j.started+catchUp {
 		j.observeMembers(nodes)
 	}
 	j.observeContact(nodes)

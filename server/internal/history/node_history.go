@@ -8,7 +8,6 @@ import (
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/replica/traffic"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -90,7 +89,6 @@ func (r *Recorder) NodeHistory(q *pb.NodeHistoryRequest) (*pb.NodeHistoryRespons
 		}
 	case q.Sample:
 		answer.Keys = sampleKeys(slots, span)
-		answer.Events, answer.EventsOmitted = r.events(now, g.start, span)
 	default:
 		answer.Steps = spread(g, slots, func(s *slot) addTo { return rowsOf(s, q.Rows, span) })
 	}
@@ -219,17 +217,23 @@ func touches(span shard.Span, start, end []byte) bool {
 	return span.Overlaps(shard.Span{Start: start, End: end})
 }
 
-// sampleKeys draws equally often from equal times, so that the keys of a quiet time get rows, too.
+// sampleKeys draws from each slot by its share of the time, so that the keys of a quiet time get rows, too. It draws by
+// its share of the requests if that is more, or the few keys that are drawn from a burst would look hot.
 func sampleKeys(slots []*slot, span shard.Span) []*pb.HotKey {
-	var total float64
+	var total, allRequests float64
 	for _, s := range slots {
 		total += s.seconds()
+		allRequests += requestsWithin(s.reads.keys, span) + requestsWithin(s.writes.keys, span)
 	}
 	perSecond := map[string]float64{}
 	for _, s := range slots {
-		draws := int(math.Ceil(sampledKeys * s.seconds() / total))
 		for _, keys := range [...]keySample{s.reads.keys, s.writes.keys} {
-			drawKeys(keys, span, draws, s.offset, func(key []byte, requests float64) { perSecond[string(key)] += requests / total })
+			if requests := requestsWithin(keys, span); requests > 0 {
+				draws := int(math.Ceil(sampledKeys * max(s.seconds()/total, requests/allRequests)))
+				drawKeys(keys, span, newDrawer(requests, draws, s.offset), func(key []byte, requests float64) {
+					perSecond[string(key)] += requests / total
+				})
+			}
 		}
 	}
 	sample := make([]*pb.HotKey, 0, len(perSecond))
@@ -239,18 +243,18 @@ func sampleKeys(slots []*slot, span shard.Span) []*pb.HotKey {
 	return sample
 }
 
-// drawKeys draws among the accesses that start within a span. The start of a range comes with 0 requests, because it is no hot key.
-func drawKeys(keys keySample, span shard.Span, draws int, offset float64, drawn func(key []byte, requests float64)) {
-	var requests float64
+// requestsWithin returns the requests of the accesses that start within a span.
+func requestsWithin(keys keySample, span shard.Span) (requests float64) {
 	for a := range keys.all() {
 		if span.Contains(a.start) {
 			requests += a.requests
 		}
 	}
-	if requests == 0 {
-		return
-	}
-	d := newDrawer(requests, draws, offset)
+	return requests
+}
+
+// drawKeys draws among the accesses that start within a span. The start of a range comes with 0 requests, because it is no hot key.
+func drawKeys(keys keySample, span shard.Span, d drawer, drawn func(key []byte, requests float64)) {
 	for a := range keys.all() {
 		if !span.Contains(a.start) {
 			continue
@@ -262,21 +266,4 @@ func drawKeys(keys keySample, span shard.Span, draws int, offset float64, drawn 
 			drawn(a.start, 0)
 		}
 	}
-}
-
-// events also returns those from before start. They tell the called node that a replica which has caught up since saw nothing new.
-func (r *Recorder) events(now, start time.Duration, span shard.Span) (events []*pb.ShardEvent, omitted bool) {
-	all, dropped := r.cfg.Meter.Events.All()
-	for _, e := range all {
-		catchingUp := r.cfg.Restarted && e.At < r.started+catchUp
-		if touches(span, e.Start, e.End) && e.At > now-2*kept && !catchingUp {
-			events = append(events, describeEvent(&e, now))
-		}
-	}
-	return events, dropped && all[0].At > start
-}
-
-func describeEvent(e *traffic.Event, now time.Duration) *pb.ShardEvent {
-	return &pb.ShardEvent{Kind: string(e.Kind), Shard: uint64(e.Shard), RightShard: uint64(e.Right), ConfVersion: e.ConfVersion,
-		Start: e.Start, End: e.End, SourceNode: uint64(e.Source), TargetNode: uint64(e.Target), AgeSeconds: (now - e.At).Seconds()}
 }

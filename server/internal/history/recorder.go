@@ -23,9 +23,6 @@ const (
 	slotsMerged = 10
 	// gaugesInterval is the time between two readings of the gauges, which visit every replica.
 	gaugesInterval = 10 * time.Second
-	// catchUp is how long after a restart a node's events may be old ones: its replicas apply the end of their logs again, and what they
-	// have missed. The node reports none of these. Other replicas have the true times.
-	catchUp = 30 * time.Second
 )
 
 // RecorderConfig is what a Recorder needs of its node.
@@ -35,7 +32,7 @@ type RecorderConfig struct {
 	Restarted bool // the node has run before
 	Meter     *traffic.Meter
 	Calls     *calls.Recorder
-	Now       func() time.Duration // monotonic; the clock of the meter's events
+	Now       func() time.Duration // monotonic
 	// CPUSeconds returns the CPU time of the process so far.
 	CPUSeconds func() float64
 	// Syncs returns the number and the time of the syncs of the write-ahead log so far.

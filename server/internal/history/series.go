@@ -24,7 +24,7 @@ func (s *Service) History(ctx context.Context, q *pb.HistoryRequest) (*pb.Histor
 		}
 	}
 	if q.Events {
-		r.Events = v.clusterEvents(ctx)
+		r.Events, r.EventsWarning = v.clusterEvents(ctx)
 	}
 	return r, ctx.Err()
 }

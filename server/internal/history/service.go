@@ -52,8 +52,9 @@ type Config struct {
 	// Heard reports whether another node is heard at present.
 	Heard func(shard.NodeID) bool
 	// Shards returns the shards of the directory in order of key, or nil if it cannot be read in time.
-	Shards    func(context.Context) []*pb.Descriptor
-	WallClock func() time.Time
+	Shards      func(context.Context) []*pb.Descriptor
+	ShardEvents ShardEvents
+	WallClock   func() time.Time
 }
 
 // Service answers for the whole cluster. It is safe for concurrent use.
@@ -66,6 +67,7 @@ type Service struct {
 // NewService returns the service of a node.
 func NewService(cfg Config) *Service {
 	require.Fields(cfg)
+	require.Fields(cfg.ShardEvents)
 	copies := newCopies(cfg.Recorder.cfg.Now(), time.Duration(cfg.WallClock().UnixNano()))
 	return &Service{cfg, make(chan struct{}, heatMapsMax), copies}
 }
@@ -89,6 +91,10 @@ func (s *Service) NodeHistory(q *pb.NodeHistoryRequest) (*pb.NodeHistoryResponse
 	}
 	if q.ClusterEvents {
 		answer.ClusterEvents = s.cfg.Journal.describe()
+		answer.Events, answer.EventsOmitted = s.unstoredEvents(allKeys)
+	}
+	if q.Sample {
+		answer.Events, answer.EventsOmitted = s.unstoredEvents(shard.Span{Start: q.Start, End: q.End})
 	}
 	return answer, nil
 }

@@ -19,13 +19,14 @@ var (
 		RecurringRefusal.method RefusedStore.address RefusedStore.reason
 		ReplicaInfo.split_reason ReplicaCheck.state HeldPart.attempt Operation.kind Operation.state Restore.phase
 		Setting.name Setting.kind Setting.value Setting.default Setting.min Setting.max Setting.doc
-		HistoryNode.gap ClusterEvent.kind ClusterEvent.name ClusterEvent.value CallerRow.method`)
+		HistoryNode.gap ClusterEvent.kind ClusterEvent.name ClusterEvent.value CallerRow.method
+		ShardEvent.kind HistoryResponse.events_warning`)
 	// labelledFields are the texts that get labels.
 	labelledFields = strings.Fields(`Limit.user CallerRow.host CallerRow.user CallerRow.certificate CallerRow.prefix`)
 	// fullKeyFields begin with a keyspace, which stays.
 	fullKeyFields = strings.Fields(`
 		Descriptor.start Descriptor.end ReplicaInfo.split_key ReplicaInfo.load_split_key HotKey.key LargeKey.key
-		Sweep.start Sweep.end HeldPart.anchor BlockedKeys.start BlockedKeys.end`)
+		Sweep.start Sweep.end HeldPart.anchor BlockedKeys.start BlockedKeys.end ShardEvent.start ShardEvent.end`)
 )
 
 const leftOut = "(left out)"
