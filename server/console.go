@@ -66,7 +66,10 @@ func (s *server) addConsoleRoutes(mux *http.ServeMux, hosts []string) {
 		Hosts: hosts, Started: s.health.started, Calls: s.console.calls, Admit: s.security.gate().admitViewer, Doctor: s.console.doctor,
 		Identify: s.security.gate().identifyViewer, Node: s.describeNode, Keys: mux,
 	}))
-	mux.Handle("/{$}", redirectingGets(func(*http.Request) string { return console.Path }, http.NotFoundHandler()))
+	relative := func(*http.Request) string { return "." + console.Path } // a proxy may serve the port under a path
+	for _, pattern := range []string{"/{$}", strings.TrimSuffix(console.Path, "/")} {
+		mux.Handle(pattern, redirectingGets(relative, http.NotFoundHandler()))
+	}
 }
 
 // describeNode is console.Config.Node. A node that drains or stops is not ready either, but what it shows is current.
@@ -91,7 +94,8 @@ func (s *server) addConsoleRedirects(mux *http.ServeMux, other http.Handler) {
 func redirectingGets(targetOf func(*http.Request) string, other http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if target := targetOf(r); target != "" && (r.Method == http.MethodGet || r.Method == http.MethodHead) {
-			http.Redirect(w, r, target, http.StatusFound)
+			w.Header().Set("Location", target) // http.Redirect would make it absolute
+			w.WriteHeader(http.StatusFound)
 			return
 		}
 		other.ServeHTTP(w, r)

@@ -56,6 +56,7 @@ func (s *suite) openPrepared(t *testing.T) *tab {
 		const fetchFromNode = fetch;
 		[window.answers, window.requests] = [{}, {}];
 		window.fetch = async (url, options) => {
+			if (!options.body) return fetchFromNode(url, options);
 			const method = url.replace('api/', '');
 			requests[method] = JSON.parse(options.body.split('\n')[0]);
 			const answer = typeof answers[method] === 'function' ? answers[method](requests[method]) : answers[method];

@@ -61,7 +61,7 @@ func TestCertificates(t *testing.T) {
 		b.awaitText("(meta shard)", "Log out")
 		b.inspectBoth("certificate-and-password")
 		b.click("Log out")
-		b.await(`document.title.startsWith('Keys') && location.hash === '#/'`)
+		b.await(`document.querySelector('main h1')?.textContent === 'Keys' && location.hash === '#/'`)
 		b.expectTexts(".user-name", "alice")
 
 		b.click("Log in")
@@ -75,6 +75,11 @@ func TestCertificates(t *testing.T) {
 		b.expectTexts("#user > *", "ops")
 		b.visit(keysRoute("key", "other/secret"))
 		b.awaitText("hidden")
+		c.run(t, "shard", "split", "--at", "other/")
+		b.visit("events")
+		b.awaitText("split from shard 2 at other/")
+		b.visit("heatmap")
+		b.awaitText("split from shard 2")
 	})
 }
 

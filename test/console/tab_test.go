@@ -166,11 +166,23 @@ func (b *tab) setLook(l look) {
 	}
 }
 
+// pageReloads matches the errors of an expression whose page has reloaded itself.
+var pageReloads = regexp.MustCompile(`navigated or closed|context was destroyed|Cannot find context`)
+
 // await waits until an expression is true.
 func (b *tab) await(expression string, args ...any) {
 	b.t.Helper()
 	expression = script(expression, args)
-	for deadline := time.Now().Add(patience); !evaluate[bool](b, "Boolean("+expression+")"); time.Sleep(25 * time.Millisecond) {
+	holds := func() bool {
+		ctx, cancel := context.WithTimeout(b.ctx, patience)
+		defer cancel()
+		result, err := chromedp.Run(ctx, chromedp.Evaluate[bool]("Boolean("+expression+")", chromedp.EvalAwaitPromise))
+		if err != nil && !pageReloads.MatchString(err.Error()) {
+			b.t.Fatal(err)
+		}
+		return result
+	}
+	for deadline := time.Now().Add(patience); !holds(); time.Sleep(25 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			b.t.Fatalf("this never holds: %.300s\nthe page at %.200s says:\n%.2000s", expression, evaluate[string](b, "location.href"), b.text())
 		}
@@ -181,7 +193,7 @@ func (b *tab) await(expression string, args ...any) {
 func (b *tab) awaitText(texts ...string) {
 	b.t.Helper()
 	for _, text := range texts {
-		b.await(`document.body.innerText.includes(%s)`, text)
+		b.await(`document.body?.innerText.includes(%s)`, text)
 	}
 }
 

@@ -20,13 +20,22 @@ const (
 	findingsMax     = 100
 )
 
-// report is the response of the route Doctor. It has the fields of `kiloraft doctor -o json`.
+// report is the response of the route Doctor. It has the fields of `kiloraft doctor -o json`, and Examined.
 type report struct {
-	Healthy    bool      `json:"healthy"`
-	Problems   uint64    `json:"problems"`
-	AgeSeconds uint64    `json:"age_seconds"`
-	Omitted    int       `json:"omitted"` // the least severe findings, beyond findingsMax
-	Findings   []finding `json:"findings"`
+	Healthy    bool          `json:"healthy"`
+	Problems   uint64        `json:"problems"`
+	AgeSeconds uint64        `json:"age_seconds"`
+	Omitted    int           `json:"omitted"` // the least severe findings, beyond findingsMax
+	Findings   []finding     `json:"findings"`
+	Examined   *availability `json:"examined"`
+}
+
+// availability is the state of the cluster that a report is about. A page with a newer status can tell by it that the
+// report is outdated.
+type availability struct {
+	NodesLive       uint64 `json:"nodes_live"`
+	Outage          bool   `json:"outage"`
+	UnderReplicated bool   `json:"under_replicated"`
 }
 
 type finding struct {
@@ -120,6 +129,8 @@ func (d *Doctor) examine() error {
 		return err
 	}
 	d.last, d.examined = newReport(found), time.Now()
+	d.last.Examined = &availability{NodesLive: sample.GetNodesLive(), UnderReplicated: sample.GetUnderReplicated() > 0,
+		Outage: sample.GetLeaderless()+sample.GetShardsWithoutRevisions() > 0}
 	d.expires = d.examined.Add(reportLifetime + time.Duration(sample.GetShards())*shardLifetime)
 	return nil
 }

@@ -10,6 +10,10 @@
   }
   const frame = [...document.querySelectorAll('.brand, #condition, #user > *, #theme')].map((element) => element.getBoundingClientRect()).filter((box) => box.width > 0);
   if (frame.some((box, i) => i > 0 && box.top < frame[i - 1].bottom && box.left < frame[i - 1].right - 1)) faults.add('parts of the header overlap');
+  for (const key of document.querySelectorAll('td .key')) {
+    const [lines, cell] = [new Set([...key.getClientRects()].map((box) => box.top)).size, key.closest('td')];
+    if (lines > 1 && cell.clientWidth < 110) faults.add(`${describe(key)} is in ${lines} pieces in a column of ${cell.clientWidth} px`);
+  }
   if (document.querySelectorAll('h1:not(dialog *)').length !== 1) faults.add('the page needs exactly one <h1>');
   if (document.querySelector('#injected, [onerror], [onload], a[href^="javascript" i]')) faults.add('a text has become markup');
 

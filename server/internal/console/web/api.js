@@ -95,6 +95,9 @@ async function post(url, request, signal, moreHeaders) {
   const lines = [request].flat().map((message) => JSON.stringify(message));
   const response = await fetch(url, { method: 'POST', headers, body: lines.join('\n'), signal });
   if (response.ok) return response;
+  if (response.status === 403 && response.headers.get('Content-Type')?.startsWith('text/plain')) {
+    throw new APIError(Code.unknown, (await response.text()).trim().slice(0, 400)); // about the Origin or the Host, which a proxy may change
+  }
   const body = await response.json().catch(() => ({})); // a proxy may answer with a page of its own
   const { code, message } = typeof body.error === 'object' ? body.error : body;
   if (message) throw new APIError(code, message);

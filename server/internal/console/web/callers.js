@@ -4,7 +4,7 @@ import { call } from './api.js';
 import { h, update } from './dom.js';
 import { count, elapsed, latency, number, size } from './format.js';
 import { href } from './router.js';
-import { card, choice, heading, nodeLink, notice, table } from './widgets.js';
+import { card, choice, heading, nodeLink, notice, table, wrappable } from './widgets.js';
 
 const rowsMax = 100;
 const overviewRows = 5;
@@ -12,33 +12,36 @@ const overviewRows = 5;
 const periods = [['', 'Now'], ['300', '5 min'], ['900', '15 min'], ['3600', 'Last hour']];
 
 const time = (seconds) => (seconds > 0 ? latency(seconds) : '–');
-const figure = (title, field, format, wide) => ({ title, field, numeric: true, wide, cell: (row) => format(number(row[field])) });
+const figure = (title, field, format) => ({ title, field, numeric: true, cell: (row) => format(number(row[field])) });
 
 // The node has escaped names and prefixes.
-const name = (text) => h('bdi.key', { dir: 'ltr' }, text);
+const name = (text) => h('bdi.key', { dir: 'ltr' }, wrappable(text));
+const prefixOf = ({ prefix }) => prefix && (prefix.endsWith('/') ? h('a', { href: href('keys', { prefix }) }, name(prefix)) : name(prefix));
+const callerOf = (row) => name([row.user || row.certificate, row.host].filter(Boolean).join('@'));
 
+// A narrow window has the three names below each other.
 const who = [
-  { title: 'Caller', cell: (row) => name([row.user || row.certificate, row.host].filter(Boolean).join('@')) },
+  { title: 'Caller', cell: (row) => [callerOf(row), h('.narrow', wrappable(row.method)), h('.narrow', prefixOf(row))] },
   { title: 'Node', wide: true, cell: (row) => nodeLink(row.node) },
-  { title: 'Method', cell: (row) => row.method },
-  { title: 'Prefix', cell: ({ prefix }) => (prefix?.endsWith('/') ? h('a', { href: href('keys', { prefix }) }, name(prefix)) : prefix || '–') },
+  { title: 'Method', cell: (row) => wrappable(row.method) },
+  { title: 'Prefix', cell: (row) => prefixOf(row) || '–' },
 ];
 
 const callFigures = [
   figure('Time', 'seconds', time),
-  figure('Calls', 'calls', count, true),
-  figure('Longest', 'max_seconds', time, true),
-  figure('Sent', 'request_bytes', size, true),
-  figure('Received', 'response_bytes', size, true),
-  figure('Errors', 'errors', count, true),
-  figure('Failed compares', 'failed_compares', count, true),
+  figure('Calls', 'calls', count),
+  figure('Longest', 'max_seconds', time),
+  figure('Sent', 'request_bytes', size),
+  figure('Received', 'response_bytes', size),
+  figure('Errors', 'errors', count),
+  figure('Failed compares', 'failed_compares', count),
 ];
 
 const watchFigures = [
   figure('Watches', 'watches', count),
-  figure('Requests', 'calls', count, true),
-  figure('Received', 'response_bytes', size, true),
-  figure('Unread for', 'unread_seconds', time, true),
+  figure('Requests', 'calls', count),
+  figure('Received', 'response_bytes', size),
+  figure('Unread for', 'unread_seconds', time),
 ];
 
 const isOfWatches = (row) => number(row.watches) > 0 && !row.seconds;
@@ -69,7 +72,7 @@ export function show(page) {
       callers.sort((a, b) => by(view.sort, a, b) || by('unread_seconds', a, b));
       update(content,
         missing.length > 0 && notice('warning', `These nodes are unreachable: ${missing.join(', ')}.`),
-        card(`Calls in the last ${elapsed(seconds)}`, listing('Calls', callFigures, callers.filter((row) => !isOfWatches(row)))),
+        card(`Calls in the last ${elapsed(seconds)}`, listing('Calls', callFigures, callers.filter((row) => !isOfWatches(row)), view.sort)),
         card('Open watches', listing('Open watches', watchFigures, callers.filter(isOfWatches))));
     },
   });
@@ -87,9 +90,11 @@ export function showBusiest(page, region) {
   });
 }
 
-function listing(label, figures, rows) {
+// In a narrow window a listing has one figure: the one that it is sorted by.
+function listing(label, figures, rows, sort = figures[0].field) {
+  const columns = [...who, ...figures.map((column) => ({ ...column, widest: column.field !== sort }))];
   return [
-    table({ label, columns: [...who, ...figures], items: rows.slice(0, rowsMax) }),
+    h('.callers', table({ label, columns, items: rows.slice(0, rowsMax) })),
     rows.length > rowsMax && h('p.empty', `${count(rows.length - rowsMax)} smaller rows are not shown.`),
   ];
 }

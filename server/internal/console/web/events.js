@@ -1,30 +1,45 @@
-// The page of the cluster's events: what has happened to leaders, nodes and settings.
+// The page of the cluster's events: what has happened to nodes, shards, leaders and settings.
 
+import { prose } from './advice.js';
 import { call } from './api.js';
+import { fromBase64 } from './bytes.js';
 import { h, update } from './dom.js';
 import { count, dateTime, plural } from './format.js';
 import { href } from './router.js';
-import { badge, card, heading, nodeLink, table } from './widgets.js';
+import { badge, card, choice, heading, keyText, nodeLink, notice, table } from './widgets.js';
 
 const metaShard = '1';
 
+const subjects = [['', 'All'], ['nodes', 'Nodes'], ['shards', 'Shards'], ['leaders', 'Leaders'], ['settings', 'Settings']];
+const subjectOf = (event) => (event.shard_event ? 'shards' : ({ leaders: 'leaders', setting: 'settings' }[event.kind] ?? 'nodes'));
+
 export function show(page) {
+  let subject = subjects.find(([value]) => value === page.query.get('show'))?.[0] ?? '';
+  const list = eventList(page, null, (event) => !subject || subjectOf(event) === subject);
+  function onchange(value) {
+    page.setQuery({ show: (subject = value) });
+    list.refresh();
+  }
   page.root.append(
-    heading('Events', ['Recent changes to leaders, nodes and settings. Splits, merges and moves appear in the ', h('a', { href: href('heatmap') }, 'heat map'), '.']),
-    eventsCard(page));
+    heading('Events', 'Recent changes to nodes, shards, leaders and settings.', choice({ label: 'Subject', options: subjects, value: subject, onchange })),
+    list.region);
 }
 
-/** eventsCard returns a card that follows the events, or those of one node. */
+/** eventsCard returns a card that follows the events of one node. */
 export function eventsCard(page, title, node) {
-  const content = h('div');
+  return eventList(page, title, (event) => event.node === node || event.source_node === node).region;
+}
+
+function eventList(page, title, isShown) {
+  const content = h('.stack');
   const region = card(title, content);
-  page.poll({
+  const { refresh } = page.poll({
     region,
     load: (signal) => call('History', { seconds: 60, events: true }, { signal }),
-    render: ({ events = [] }) => update(content, table({
+    render: ({ events = [], events_warning: warning }) => update(content, warning && notice('info', prose(warning)), table({
       label: 'Events',
-      items: events.filter((event) => !node || event.node === node || event.source_node === node).reverse(),
-      empty: 'No reachable node has recorded any events.',
+      items: events.filter(isShown).reverse(),
+      empty: 'No such events are recorded.',
       columns: [
         { title: 'Time', cell: (event) => dateTime(event.unix * 1000) },
         { title: 'Kind', wide: true, cell: ({ kind }) => badge({ silent: 'unreachable', heard: 'reachable' }[kind] ?? kind, { silent: 'critical', restarted: 'warning', heard: 'good' }[kind]) },
@@ -32,10 +47,11 @@ export function eventsCard(page, title, node) {
       ],
     })),
   });
-  return region;
+  return { region, refresh };
 }
 
 function describe(event) {
+  if (event.shard_event) return describeShards(event);
   const node = nodeLink(event.node, `Node ${event.node}`);
   const observers = `${event.observers.length > 1 ? 'nodes' : 'node'} ${event.observers.join(', ')}`;
   switch (event.kind) {
@@ -57,8 +73,34 @@ function describe(event) {
   return event.kind;
 }
 
-function shards({ shards: ids, count: all }) {
-  const link = (id, text) => h('a', { href: href(`shards/${id}`) }, text);
-  if (all === 1) return link(ids[0], ids[0] === metaShard ? 'the meta shard' : `shard ${ids[0]}`);
-  return [`${plural(all, 'shard')} (`, ids.map((id, i) => [i > 0 && ', ', link(id, id)]), all > ids.length && ` and ${count(all - ids.length)} more`, ')'];
+// describeShards is for a split, a merge or a change of voters, or for a burst of them.
+function describeShards(event) {
+  const { shard, right_shard: right, start } = event.shard_event;
+  const [source, target] = [event.source_node, event.node].map((id) => nodeLink(id, `node ${id}`));
+  const key = () => keyText(fromBase64(start).subarray(1), 60);
+  const one = event.count === 1;
+  switch (event.kind) {
+    case 'split':
+      return one ? [shardLink(right, `Shard ${right}`), ' split from ', shardLink(shard), ' at ', key(), '.']
+        : ['Splits created ', shards(event), ', the first at ', key(), '.'];
+    case 'merge':
+      return one ? [`Shard ${right} merged into `, shardLink(shard), ' at ', key(), '.']
+        : ['Merges removed ', shards(event, (id) => id), ', the first at ', key(), '.'];
+    case 'move':
+      return [one ? 'A replica of ' : 'Replicas of ', shards(event), ' moved from ', source, ' to ', target, '.'];
+    case 'add-replica':
+      return [nodeLink(event.node, `Node ${event.node}`), ' became a voter of ', shards(event), '.'];
+    case 'remove-replica':
+      return [nodeLink(event.source_node, `Node ${event.source_node}`), ' is no longer a voter of ', shards(event), '.'];
+  }
+  return event.kind;
+}
+
+function shardLink(id, text = id === metaShard ? 'the meta shard' : `shard ${id}`) {
+  return h('a', { href: href(`shards/${id}`) }, text);
+}
+
+function shards({ shards: ids, count: all }, name = (id) => shardLink(id, id)) {
+  if (all === 1) return shardLink(ids[0]);
+  return [`${plural(all, 'shard')} (`, ids.map((id, i) => [i > 0 && ', ', name(id)]), all > ids.length && ` and ${count(all - ids.length)} more`, ')'];
 }

@@ -6,11 +6,25 @@ import { clock, compact, count, elapsed, number, plural, sentence, size } from '
 import { href } from './router.js';
 import { badge, facts } from './widgets.js';
 
+/**
+ * isAbout reports whether an examination is about the state that a status describes. After an election or a node's return it is not,
+ * and its findings would contradict the verdict.
+ */
+export function isAbout(examination, status) {
+  const seen = examination?.examined;
+  return !seen || (seen.nodes_live === number(status.nodes_live) && seen.outage === shardsDown(status) > 0 &&
+    seen.under_replicated === number(status.under_replicated) > 0);
+}
+
+function shardsDown(status) {
+  return number(status.leaderless) + number(status.shards_without_revisions);
+}
+
 // verdict returns the health in the words of `kiloraft status`. The doctor's examination may be missing; it can only add doubt.
 function verdict(status, examination) {
   const nodes = `${count(status.nodes_live)} of ${plural(status.nodes, 'node')} live${status.joining ? `, ${status.joining.length} still joining` : ''}`;
   const shards = plural(status.shards, 'shard');
-  const down = number(status.leaderless) + number(status.shards_without_revisions);
+  const down = shardsDown(status);
   if (down) return { word: 'Outage', tone: 'critical', text: `${nodes}. ${count(down)} of ${shards} cannot serve requests.` };
   if (status.backup?.restore || status.backup?.restore_lost) return { word: 'Restoring', tone: 'warning', text: `${nodes}. No keys are served.` };
   if (!status.healthy) {
@@ -23,8 +37,9 @@ function verdict(status, examination) {
 }
 
 // mayFail returns a sentence about what may fail now. During an outage it is too late to warn.
-function mayFail({ may_fail: tolerance, leaderless, shards_without_revisions: withoutRevisions }) {
-  if (!tolerance || number(leaderless) + number(withoutRevisions) > 0) return '';
+function mayFail(status) {
+  const tolerance = status.may_fail;
+  if (!tolerance || shardsDown(status) > 0) return '';
   const nodes = number(tolerance.nodes) > 0 && `any ${plural(tolerance.nodes, 'node')}`;
   const localities = tolerance.localities?.length > 0 && `all of ${tolerance.localities.join(', or all of ')}`;
   if (!nodes) return localities ? ` May fail: only ${localities}.` : [' ', h('strong', 'The next node failure can cause an outage.')];

@@ -3,6 +3,9 @@
 import { compareBytes, equalBytes, fromBase64, hasPrefix } from './bytes.js';
 import { plural } from './format.js';
 
+const separators = [0x2f, 0x3a]; // the node divides rows at / and :
+const siblingsMin = 9; // more than the page lists
+
 /** readMap returns the answer to HeatMap with keys as bytes and without omitted fields. */
 export function readMap({ timeline, rows = [], events = [], events_omitted = false }) {
   const steps = timeline.steps;
@@ -81,5 +84,22 @@ export function busiest(map, kind, shown) {
     parts.get(name).rows.push(row);
     parts.get(name).load += load(row, kind);
   }
-  return [...parts.values()].sort((a, b) => b.load - a.load);
+  return joinSiblings([...parts.values()], shown).sort((a, b) => b.load - a.load);
+}
+
+// joinSiblings makes one part of many prefixes with the same parent and a similar load, like orders/1/ to orders/60/.
+function joinSiblings(parts, shown) {
+  const parentOf = ({ key }) => key.subarray(0, key.subarray(0, -1).findLastIndex((byte) => separators.includes(byte)) + 1);
+  for (const siblings of Map.groupBy(parts.filter((part) => part.kind === 'prefix'), (part) => String(parentOf(part))).values()) {
+    const key = parentOf(siblings[0]);
+    if (siblings.length < siblingsMin || key.length <= shown.length) continue;
+    const median = siblings.map((part) => part.load).sort((a, b) => a - b)[siblings.length >> 1];
+    const joined = parts.filter((part) => (siblings.includes(part) && part.load < 3 * median) || (part.kind === 'rest' && equalBytes(part.key, key)));
+    parts = parts.filter((part) => !joined.includes(part));
+    parts.push({
+      kind: parts.some((part) => hasPrefix(part.key, key)) ? 'rest' : 'prefix', key,
+      rows: joined.flatMap((part) => part.rows), load: joined.reduce((sum, part) => sum + part.load, 0),
+    });
+  }
+  return parts;
 }

@@ -14,7 +14,8 @@ import { card, choice, facts, keyText, notice } from './widgets.js';
 
 const formatNames = { json: 'JSON', kubernetes: 'Object', text: 'Text', hex: 'Hex' };
 
-export function keyPanel(place, page, signal) {
+/** keyPanel calls onFormat when the user chooses a format. */
+export function keyPanel(place, page, onFormat, signal) {
   const { key } = place;
   const title = h('.keys-head',
     h('h2.keys-title', { tabindex: -1 }, keyText(key, Infinity)), copyButton(formatKey(key), 'Copy key'),
@@ -22,7 +23,7 @@ export function keyPanel(place, page, signal) {
   if (!covers(place.readable, keySpan(key))) return h('section.card', title, h('p.muted', 'You do not have permission to read this key.'));
 
   const [about, commands] = [h('div'), h('div')];
-  const value = valueBox();
+  const value = valueBox(place.format, onFormat);
   const versions = versionsCard(key, signal);
   const region = h('.stack', about, value.element);
   let shown; // the last answer
@@ -88,13 +89,13 @@ function keyCommands(key, kv, root) {
 }
 
 // valueBox keeps the format that the user has chosen, for as long as it suits the value.
-function valueBox() {
+function valueBox(chosen, onFormat) {
   const [controls, body] = [h('div'), h('.keys-body')];
   const element = h('div', { hidden: true }, h('.keys-head', h('h3', 'Value'), controls), body);
-  let value, chosen, offered;
+  let value, offered;
 
   function onchange(format) {
-    chosen = format;
+    onFormat((chosen = format));
     draw();
   }
 

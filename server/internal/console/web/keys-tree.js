@@ -2,7 +2,7 @@
 // it never decides what is listed. The work for a level depends on the size of a page, not on the number of keys.
 
 import { APIError, call, errorText } from './api.js';
-import { compareBytes, equalBytes, formatKey, fromBase64, toBase64 } from './bytes.js';
+import { compareBytes, equalBytes, formatKey, fromBase64, hasPrefix, toBase64 } from './bytes.js';
 import { fill, h, svg } from './dom.js';
 import { clock, compact, count, number, plural, sentence, size } from './format.js';
 import { childOf, clip, covers, keySpan, prefixSpan } from './keys-spans.js';
@@ -25,6 +25,42 @@ async function* entries(place, parent, from, signal) {
       yield child.is_prefix ? { prefix: key } : { key };
       if (child.is_prefix) from = prefixSpan(key).end; // it may have keys in the next span, too
     }
+  }
+}
+
+/** View has the pages and the open prefixes of a tree, as Place.view does, and reports their changes. */
+class View {
+  #from;
+  #open; // {prefix, from} by the prefix in base64
+  #onchange;
+
+  constructor(place, onchange) {
+    const { from, open, pages } = place.view;
+    const pageOf = (prefix) => pages.find((start) => equalBytes(place.parentOf(start), prefix));
+    [this.#from, this.#onchange] = [from, onchange];
+    this.#open = new Map(open.map((prefix) => [toBase64(prefix), { prefix, from: pageOf(prefix) }]));
+  }
+
+  /** opened returns {from} if a prefix is open. */
+  opened(prefix) {
+    return this.#open.get(toBase64(prefix));
+  }
+
+  /** turn notes where the list of the root, or else of an open prefix, begins. */
+  turn(prefix, from) {
+    if (prefix) this.#open.set(toBase64(prefix), { prefix, from });
+    else this.#from = from;
+    this.#report();
+  }
+
+  close(prefix) {
+    for (const [name, open] of this.#open) if (hasPrefix(open.prefix, prefix)) this.#open.delete(name);
+    this.#report();
+  }
+
+  #report() {
+    const open = [...this.#open.values()];
+    this.#onchange({ from: this.#from, open: open.map(({ prefix }) => prefix), pages: open.map(({ from }) => from).filter(Boolean) });
   }
 }
 
@@ -55,6 +91,13 @@ class Level {
     return this.#showPage();
   }
 
+  // turn shows the page that begins at the last of some starts.
+  #turn(starts) {
+    this.#starts = starts;
+    this.shared.view.turn(this.row && this.prefix, starts.length > 1 ? starts.at(-1) : null);
+    this.#showPage();
+  }
+
   async #showPage() {
     this.#loading?.abort();
     const signal = AbortSignal.any([this.signal, (this.#loading = new AbortController()).signal]);
@@ -69,7 +112,7 @@ class Level {
       fill(this.#foot, this.#pager(next));
       this.reveal(this.#sought);
       if (signal.aborted) return; // the key is on another page
-      if (this.prefix.length === 0 && rows.length === 1 && !next) rows[0].toggle.click(); // all of Kubernetes' keys are under /registry/
+      if (this.prefix.length === 0 && rows.length === 1 && !next) rows[0].open(); // all of Kubernetes' keys are under /registry/
       if (hadFocus) this.#list.querySelector('a, button')?.focus();
       await this.#showSizes(rows, signal);
     } catch (error) {
@@ -96,16 +139,16 @@ class Level {
     return { rows };
   }
 
-  /** reveal scrolls to the chosen key's row. If this page ends before the key or begins after it, the list begins at the key. */
+  /** reveal scrolls to the chosen key's row. If this page ends before the key or begins after it, the list may begin at the key. */
   reveal(key) {
     this.#sought = this.element.ariaBusy ? key : null;
     if (this.#sought || !key || !covers([prefixSpan(this.prefix)], keySpan(key))) return;
     const row = this.element.querySelector('[aria-current=true]');
     if (row) return scrollToRow(row);
+    if (!this.shared.mayTurn) return;
     const entry = childOf(this.prefix, key, this.shared.place.separator) ?? key;
     if (compareBytes(entry, this.#starts.at(-1)) >= 0 && (!this.#next || compareBytes(entry, this.#next) < 0)) return;
-    this.#starts = equalBytes(entry, this.prefix) ? [this.prefix] : [this.prefix, entry];
-    this.#showPage();
+    this.#turn(equalBytes(entry, this.prefix) ? [this.prefix] : [this.prefix, entry]);
   }
 
   async #showSizes(rows, signal) {
@@ -125,16 +168,12 @@ class Level {
   }
 
   #pager(next) {
-    const turn = (change) => () => {
-      change();
-      this.#showPage();
-    };
     const first = this.#starts.length === 1;
     const whole = covers(this.shared.place.readable, prefixSpan(this.prefix));
     return [
       this.#list.childElementCount === 0 && h('p.muted', !first ? 'No more keys.' : whole ? 'No keys.' : 'No keys that you have permission to read.'),
-      !first && button(this.#starts.length === 2 ? '‹ First' : '‹ Previous', turn(() => this.#starts.pop())),
-      next && button('Next ›', turn(() => this.#starts.push(next))),
+      !first && button(this.#starts.length === 2 ? '‹ First' : '‹ Previous', () => this.#turn(this.#starts.slice(0, -1))),
+      next && button('Next ›', () => this.#turn([...this.#starts, next])),
     ];
   }
 }
@@ -152,6 +191,7 @@ class PrefixRow {
     const link = h('a.keys-open', { href: shared.place.href({ prefix }), title: 'Go to this prefix', 'aria-label': `Go to ${formatKey(prefix, 120)}` },
       icon('M3 8h10M9 4l4 4-4 4'));
     this.element = h('li', h('.keys-row', this.toggle, link));
+    if (shared.view.opened(prefix)) this.open();
   }
 
   showSize(usage) {
@@ -163,14 +203,24 @@ class PrefixRow {
       this.parentBytes > 0 && meter(number(usage.bytes) / this.parentBytes));
   }
 
-  #toggle() {
-    const open = this.toggle.ariaExpanded === 'false';
-    this.toggle.ariaExpanded = open;
-    this.#opened?.abort();
-    this.element.querySelector('.keys-level')?.remove();
-    if (!open) return;
+  open() {
+    if (this.#opened) return;
+    this.toggle.ariaExpanded = true;
     this.#opened = new AbortController();
-    this.element.append(new Level(this.shared, this.prefix, this, null, AbortSignal.any([this.signal, this.#opened.signal])).element);
+    const from = this.shared.view.opened(this.prefix)?.from;
+    this.element.append(new Level(this.shared, this.prefix, this, from, AbortSignal.any([this.signal, this.#opened.signal])).element);
+  }
+
+  #toggle() {
+    if (!this.#opened) {
+      this.shared.view.turn(this.prefix, null);
+      return this.open();
+    }
+    this.shared.view.close(this.prefix);
+    this.toggle.ariaExpanded = false;
+    this.#opened.abort();
+    this.#opened = null;
+    this.element.querySelector('.keys-level').remove();
   }
 }
 
@@ -218,10 +268,13 @@ function onkeydown(event) {
   action();
 }
 
-/** tree returns {element, mark(key)}. It passes a promise of the root's usage to showUsage whenever it reads that. */
-export function tree(place, showUsage, signal) {
-  const shared = { place, showUsage, chosen: place.key };
-  const root = new Level(shared, place.prefix, null, place.from, signal);
+/**
+ * tree returns {element, mark(key, {mayTurn})}; with mayTurn it goes to the key's page. It passes a promise of the root's usage to
+ * showUsage whenever it reads that, and each new Place.view to onView.
+ */
+export function tree(place, showUsage, onView, signal) {
+  const shared = { place, showUsage, view: new View(place, onView), chosen: place.key, mayTurn: false };
+  const root = new Level(shared, place.prefix, null, place.view.from, signal);
   const readAt = h('span', `As of ${clock(Date.now())}`);
   const refresh = () => {
     readAt.textContent = `As of ${clock(Date.now())}`;
@@ -229,8 +282,8 @@ export function tree(place, showUsage, signal) {
   };
   return {
     element: [h('.keys-tree', { onkeydown }, root.element), h('.keys-as-of.muted.small', readAt, h('button.quiet', { type: 'button', onclick: refresh }, 'Refresh'))],
-    mark(key) {
-      shared.chosen = key;
+    mark(key, { mayTurn }) {
+      Object.assign(shared, { chosen: key, mayTurn });
       const chosen = key && toBase64(key);
       for (const link of root.element.querySelectorAll('[data-key]')) link.ariaCurrent = link.dataset.key === chosen;
       root.reveal(key);

@@ -12,6 +12,16 @@ export const shownBytesMax = 64 << 10;
 const indentDepthMax = 24; // or the text would grow with the square of the depth
 
 const escapedBytes = /([\udc00-\udcff]+)/u;
+// Some invisible characters belong to the spelling of what precedes them: the joiners, selectors and tags of an emoji, and the joiners,
+// selectors, spaces and directional marks of scripts other than Latin. Elsewhere they would hide a difference, so they are escaped.
+const otherScript = String.raw`[[\p{L}\p{M}\p{N}\p{P}]--[\p{scx=Latin}\p{scx=Greek}\p{scx=Cyrillic}\p{scx=Common}\p{Default_Ignorable_Code_Point}]]`;
+const spelling = [
+  String.raw`\p{RGI_Emoji}(?![\ufe0e\ufe0f\u200d])`,
+  String.raw`\p{Extended_Pictographic}[\ufe0e\ufe0f\p{Emoji_Modifier}]?(?:\u200d(?=\p{Extended_Pictographic}))?`,
+  String.raw`${otherScript}[\u200b-\u200f\u061c\p{Variation_Selector}\p{Zs}]{1,2}`,
+  String.raw`[\u200e\u200f](?=${otherScript})`,
+];
+const spellingOrOther = new RegExp(String.raw`(${spelling.join('|')})|[^ -~\n\t\udc00-\udcff]`, 'gv');
 const jsonToken = /"(?:[^"\\]|\\.)*"?|[{[][ \t\n\udc0d]*[\]}]|[{}[\],:]|[^ \t\n\udc0d{}[\],:"]+/gu;
 // The lookaheads come first, or each blank of a long run would look back over all the others.
 const fieldNames = { json: /(?=")(?<=^ *)("(?:[^"\\\n]|\\.)*")(?=: )/mu, kubernetes: /(?=\w)(?<=^ *)(\w+)(?=: | \{)/mu };
@@ -42,11 +52,15 @@ export function toText(value, format, { offset = 0, bytesMax = shownBytesMax, he
   let text = '';
   while (offset < end) {
     const [character, length] = decodeCharacter(value, offset);
-    const plain = character === '\n' || character === '\t' || isVisible(character);
-    text += plain ? character : String.fromCharCode(...Array.from(value.subarray(offset, offset + length), (byte) => 0xdc00 + byte));
+    text += character || escaped([value[offset]]);
     offset += length;
   }
+  text = text.replace(spellingOrOther, (match, spelled) => (spelled || isVisible(match) ? match : escaped(new TextEncoder().encode(match))));
   return format === 'json' ? indent(text) : text;
+}
+
+function escaped(bytes) {
+  return String.fromCharCode(...Array.from(bytes, (byte) => 0xdc00 + byte));
 }
 
 function hexDump(value, start, end, columns) {

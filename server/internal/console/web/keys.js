@@ -1,14 +1,15 @@
 // The page of keys: a tree on the left, and on the right the key that is chosen, or else the prefix of the tree.
 //
-// All that a link can restore is in the address: #/keys?prefix=P&from=K&key=K&separator=C, with keys as the command line writes them.
+// All that a link can restore is in the address: #/keys?prefix=P&from=K&open=P&page=K&key=K&format=F&separator=C, with keys as the
+// command line writes them.
 
-import { errorText, etcd } from './api.js';
-import { equalBytes, formatKey, fromBase64, parseKey } from './bytes.js';
+import { call, errorText, etcd } from './api.js';
+import { equalBytes, formatKey, fromBase64, parseKey, toBase64 } from './bytes.js';
 import { fill, h } from './dom.js';
 import { sentence } from './format.js';
 import { keyPanel } from './keys-key.js';
 import { prefixPanel } from './keys-prefix.js';
-import { ancestorsOf, clip, equalSpans, prefixSpan, rangeOf, readableSpans } from './keys-spans.js';
+import { ancestorsOf, clip, covers, equalSpans, keySpan, prefixSpan, rangeOf, readableSpans } from './keys-spans.js';
 import { tree } from './keys-tree.js';
 import { href } from './router.js';
 import { heading, keyText, notice } from './widgets.js';
@@ -18,14 +19,17 @@ export const stylesheet = 'keys.css';
 const keyBytesMax = 8192;
 const separators = ['/', ':', '.', '-', '_'];
 const crumbsMax = 8;
+const openMax = 50; // each prefix that an address opens takes calls
 const everything = new Uint8Array();
 
 /** Place is where the page is, and what the user may see there. */
 class Place {
-  /** prefix is the root of the tree, from where its list begins, and key the chosen one. The last two may be null. */
+  /** prefix is the root of the tree, key the chosen one, and format that of its value. The last two may be null. */
   prefix;
-  from;
   key;
+  format;
+  /** view is how far the user has browsed: where the list begins or null, the open prefixes, and where their later pages begin. */
+  view;
 
   // The constructor throws an Error whose message is for the user.
   constructor({ query, session }) {
@@ -34,7 +38,9 @@ class Place {
     this.readable = readableSpans(session);
     this.separatorText = separators.includes(query.get('separator')) ? query.get('separator') : '/';
     this.separator = this.separatorText.charCodeAt(0);
-    [this.key, this.from] = [read('key'), read('from')];
+    const readAll = (name) => query.getAll(name).slice(0, openMax).map(readKey);
+    [this.key, this.format] = [read('key'), query.get('format')];
+    this.view = { from: read('from'), open: readAll('open'), pages: readAll('page') };
     this.prefix = read('prefix') ?? (query.has('prefix') ? everything : this.#defaultPrefix());
   }
 
@@ -48,11 +54,23 @@ class Place {
     return ancestorsOf(key, this.separator).at(-1) ?? everything;
   }
 
-  /** href returns the address of this place with changes. Another prefix begins at its first key, with none chosen. */
-  href(changes) {
-    const { prefix, from, key, separatorText } = { ...this, ...(changes.prefix && { from: null, key: null }), ...changes };
+  get isBrowsed() {
+    return this.view.from !== null || this.view.open.length > 0;
+  }
+
+  /** address restores all of this place. */
+  get address() {
+    return this.href({ ...this.view, format: this.format });
+  }
+
+  /** href returns a link from this place, with changes. It has no view or format but those. Another prefix has no key chosen. */
+  href({ from, open = [], pages = [], format, ...changes }) {
+    const { prefix, key, separatorText } = { ...this, ...(changes.prefix && { key: null }), ...changes };
     const text = (bytes) => bytes && formatKey(bytes);
-    const address = href('keys', { prefix: text(prefix), from: text(from), key: text(key), separator: separatorText === '/' ? null : separatorText });
+    const address = href('keys', {
+      prefix: text(prefix), from: text(from), open: open.map(text), page: pages.map(text), key: text(key), format,
+      separator: separatorText === '/' ? null : separatorText,
+    });
     // href leaves an empty parameter out, and a missing prefix is the default one.
     return prefix.length > 0 ? address : `${address}${address.includes('?') ? '&' : '?'}prefix=`;
   }
@@ -66,7 +84,8 @@ function readKey(text) {
 
 /** Pane is a part of the page that is built anew, with a signal of its own, when what it shows has changed. */
 class Pane {
-  #identity;
+  /** identity names what it shows. */
+  identity;
   #ended;
 
   constructor(element, pageSignal) {
@@ -75,9 +94,9 @@ class Pane {
 
   /** show reports whether it has called build(signal). */
   show(identity, build) {
-    if (identity === this.#identity) return false;
+    if (identity === this.identity) return false;
     this.#ended?.abort();
-    [this.#identity, this.#ended] = [identity, new AbortController()];
+    [this.identity, this.#ended] = [identity, new AbortController()];
     fill(this.element, build(AbortSignal.any([this.pageSignal, this.#ended.signal])));
     return true;
   }
@@ -99,7 +118,20 @@ export function show(page) {
     location.hash = place.href({ separatorText: separator.value });
   }
 
+  // These name what the panes show.
+  const listOf = ({ separatorText, prefix }) => `${separatorText} ${prefix}`;
+  const treeOf = ({ view: { from, open, pages }, ...rest }) => `${listOf(rest)} ${from} ${open.join(';')} ${pages.join(';')}`;
+  const keyOf = ({ key, format, ...rest }) => `${listOf(rest)} ${key} ${format}`;
+
+  // remember puts what the user has changed within a pane into the address.
+  function remember(changes) {
+    Object.assign(place, changes);
+    [treePane.identity, keyPane.identity] = [treeOf(place), keyOf(place)];
+    page.setAddress(place.address);
+  }
+
   function navigate(moveFocus) {
+    const before = place;
     try {
       place = new Place(page);
     } catch (error) {
@@ -108,22 +140,28 @@ export function show(page) {
     }
     layout.hidden = place.readable.length === 0;
     fill(problem, layout.hidden && notice('info', 'You do not have permission to read any keys. Ask a user with the root role for access.'));
-    if (!layout.hidden) showPlace(moveFocus);
+    if (layout.hidden) return;
+    // A link that only opens or closes a key leaves the tree as it is.
+    const namesView = place.isBrowsed;
+    if (!namesView && before.isBrowsed && listOf(before) === listOf(place) && `${before.key}` !== `${place.key}`) {
+      place.view = before.view;
+      page.setAddress(place.address);
+    }
+    showPlace(moveFocus, namesView);
   }
 
-  function showPlace(moveFocus) {
-    const { prefix, from, key } = place;
+  function showPlace(moveFocus, namesView) {
+    const { prefix, key } = place;
     page.setTitle((key ?? prefix).length > 0 ? formatKey(key ?? prefix, 60) : 'Keys');
     separator.value = place.separatorText;
     fill(path, crumbs(place));
     layout.classList.toggle('has-key', key !== null);
     // The prefix's panel stays while a key is shown, so that its list of changes is there on the way back.
     prefixPane.element.hidden = key !== null;
-    const list = `${place.separator} ${prefix} ${from}`;
-    prefixPane.show(list, (signal) => (shownPrefix = prefixPanel(place, signal)).element);
-    treePane.show(list, (signal) => (shownTree = tree(place, shownPrefix.showUsage, signal)).element);
-    const newKey = keyPane.show(`${list} ${key}`, (signal) => key && keyPanel(place, page, signal));
-    shownTree.mark(key);
+    prefixPane.show(listOf(place), (signal) => (shownPrefix = prefixPanel(place, signal)).element);
+    treePane.show(treeOf(place), (signal) => (shownTree = tree(place, shownPrefix.showUsage, (view) => remember({ view }), signal)).element);
+    const newKey = keyPane.show(keyOf(place), (signal) => key && keyPanel(place, page, (format) => remember({ format }), signal));
+    shownTree.mark(key, { mayTurn: !namesView });
     // A link that has led here may be gone or hidden by now, and the keyboard's focus with it.
     if (newKey && moveFocus && !(page.root.contains(document.activeElement) && document.activeElement.checkVisibility())) {
       (key ? keyPane.element.querySelector('h2') : path.lastChild).focus();
@@ -168,12 +206,14 @@ function searchForm(currentPlace, signal) {
   return h('form.keys-search', { role: 'search', onsubmit }, input, h('button', { type: 'submit' }, 'Go'), problem);
 }
 
-// find returns the address for what a user has typed: the key, or else the prefix, or else the keys that follow it.
+// find returns the address for what a user has typed: the key, also a deleted one, or else the prefix, or else the keys that follow it.
 async function find(place, typed, signal) {
   const [span] = clip(place.readable, prefixSpan(typed));
   if (typed.length === 0 || !span) return place.href({ prefix: typed });
-  const { kvs: [first] = [] } = await etcd('kv/range', { ...rangeOf(span), limit: 1, keys_only: true }, { signal });
+  const { header, kvs: [first] = [] } = await etcd('kv/range', { ...rangeOf(span), limit: 1, keys_only: true }, { signal });
   if (first && equalBytes(fromBase64(first.key), typed)) return place.href({ prefix: place.parentOf(typed), key: typed });
-  if (first || typed.at(-1) === place.separator) return place.href({ prefix: typed });
-  return place.href({ prefix: place.parentOf(typed), from: typed, key: typed });
+  if (!first && typed.at(-1) !== place.separator) return place.href({ prefix: place.parentOf(typed), from: typed, key: typed });
+  const { versions = [] } = covers(place.readable, keySpan(typed)) &&
+    (await call('Versions', { key: toBase64(typed), revision: header.revision }, { signal }));
+  return place.href({ prefix: typed, key: versions.length > 0 ? typed : null });
 }

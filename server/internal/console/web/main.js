@@ -83,7 +83,7 @@ function showSession() {
   fill(document.getElementById('user'), session.admitted && userControls(session, { onLogin: logIn, onLogout: logOut }));
   fill(main);
   document.title = 'Kiloraft';
-  if (session.admitted) return Promise.all([route(main, session), findOtherNodes()]);
+  if (session.admitted) return Promise.all([route(main, session, { justAnswered: true }), findOtherNodes()]);
   if (!session.auth_enabled) return fill(main, h('.page', heading('No access'), notice('warning', sentence(session.refusal))));
   const reason = hasToken() ? 'Your login has expired, or the password has changed. Log in again.' : '';
   setToken('');

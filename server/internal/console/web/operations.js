@@ -15,7 +15,8 @@ const rowsMax = 50;
 export function show(page) {
   const [operations, placement] = [h('.stack'), h('div')];
   const regions = [h('.stack', operations), card('Placement', placement)];
-  page.root.append(heading('Operations', 'Moves, merges, drains and decommissions that an operator has started.'), ...regions);
+  page.root.append(heading('Operations', ['Moves, merges, drains and decommissions that an operator has started. ',
+    h('a', { href: href('events', { show: 'shards' }) }, 'Events'), ' lists the splits, merges and moves that have happened.']), ...regions);
 
   let listed = 0;
   page.poll({

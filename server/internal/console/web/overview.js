@@ -6,8 +6,9 @@ import { fromBase64, toHex } from './bytes.js';
 import { showBusiest } from './callers.js';
 import { h, update } from './dom.js';
 import { number } from './format.js';
-import { findings, summary } from './health.js';
+import { findings, isAbout, summary } from './health.js';
 import { limitTable, mostUsedFirst } from './limit-table.js';
+import { loadModule } from './modules.js';
 import { nodeTable } from './nodes.js';
 import { href } from './router.js';
 import { card, heading } from './widgets.js';
@@ -25,8 +26,9 @@ export function show(page) {
 
   let status, examination;
   function showHealth() {
-    if (status) update(parts.summary, summary(status, examination));
-    update(parts.findings, findings(status, examination));
+    const current = isAbout(examination, status) ? examination : undefined;
+    update(parts.summary, summary(status, current));
+    update(parts.findings, findings(status, current));
   }
 
   page.poll({
@@ -57,8 +59,12 @@ export function show(page) {
   });
 
   // The chart library is larger than all the rest, so nothing waits for it.
-  import('./traffic.js').then(
-    ({ showTraffic }) => page.signal.aborted || showTraffic(page, traffic),
+  const onWait = () => update(traffic, h('p.empty', 'The charts will load when the node is back.'));
+  loadModule('./traffic.js', { signal: page.signal, onWait }).then(
+    ({ showTraffic }) => {
+      update(traffic);
+      if (!page.signal.aborted) showTraffic(page, traffic);
+    },
     () => update(traffic, h('p.empty', 'The charts could not be loaded. Reload the page.')));
 }
 

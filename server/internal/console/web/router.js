@@ -8,7 +8,8 @@
 
 import { hasToken } from './api.js';
 import { formatName } from './bytes.js';
-import { fill, h, loadStylesheet } from './dom.js';
+import { fill, h } from './dom.js';
+import { loadModule } from './modules.js';
 import { poll } from './poll.js';
 import { heading, notice } from './widgets.js';
 
@@ -25,9 +26,13 @@ export const pages = [
   { name: 'node', title: 'Node', module: './node.js', unlisted: true },
 ];
 
-/** href returns the address of a page: href('shards/7'), href('keys', {key: formatKey(key)}). Empty parameters are left out. */
+/**
+ * href returns the address of a page: href('shards/7'), href('keys', {key: formatKey(key)}). Empty parameters are left out, and one with
+ * an array is repeated.
+ */
 export function href(path, parameters = {}) {
-  const query = new URLSearchParams(Object.entries(parameters).filter(([, value]) => (value ?? '') !== ''));
+  const pairs = Object.entries(parameters).flatMap(([name, value]) => [value].flat().map((item) => [name, item]));
+  const query = new URLSearchParams(pairs.filter(([, value]) => (value ?? '') !== ''));
   return `#/${path}${query.size > 0 ? `?${query.toString().replaceAll('%2F', '/')}` : ''}`;
 }
 
@@ -41,6 +46,8 @@ class Page {
   /** path has the parts of the address after the page's name, and query its URLSearchParams. */
   path;
   query;
+  /** address has both. */
+  address;
 
   /** session is the answer to WhoAmI: {node, auth_enabled, user, root, readable, …}. */
   constructor(name, session) {
@@ -52,10 +59,16 @@ class Page {
     return poll({ signal: this.signal, ...options });
   }
 
-  /** setQuery changes the address without a step in the browser's history, and without calling the module. */
+  /** setAddress changes the address without a step in the browser's history, and without calling the module. */
+  setAddress(address) {
+    if (location.hash !== this.address) return; // the user has followed a link, and route is about to be called
+    history.replaceState(history.state, '', address);
+    [this.address, this.query] = [location.hash, readAddress().query];
+  }
+
+  /** setQuery is setAddress for the page's parameters. */
   setQuery(parameters) {
-    history.replaceState(history.state, '', href([this.name, ...this.path].join('/'), parameters));
-    this.query = readAddress().query;
+    this.setAddress(href([this.name, ...this.path].join('/'), parameters));
   }
 
   setTitle(title) {
@@ -94,21 +107,27 @@ export function forgetAddressOfOthers(user) {
   if (history.state?.user !== undefined && history.state.user !== user) forgetAddress();
 }
 
-/** route shows the page of the address in main. With focus, it then moves the keyboard's focus there. */
-export async function route(main, session, { focus = false } = {}) {
+/**
+ * route shows the page of the address in main. With focus, it then moves the keyboard's focus there. justAnswered is an option of
+ * loadModule.
+ */
+export async function route(main, session, { focus = false, justAnswered = false } = {}) {
   forgetAddressOfOthers(session.user);
   if (hasToken()) history.replaceState({ user: session.user }, '');
   const { name = session.root ? 'overview' : 'keys', path, query } = readAddress();
-  if (current?.page.name === name && current.navigate) return current.navigate(Object.assign(current.page, { path, query }));
+  const place = { path, query, address: location.hash };
+  if (current?.page.name === name && current.navigate) return current.navigate(Object.assign(current.page, place));
 
   leave();
-  const page = Object.assign(new Page(name, session), { path, query });
+  const page = Object.assign(new Page(name, session), place);
   const shown = (current = { page });
   const entry = pages.find((p) => p.name === name);
   page.setTitle(entry?.title ?? 'No such page');
   for (const link of document.querySelectorAll('#navigation a')) link.ariaCurrent = link.hash === href(name) ? 'page' : null;
 
-  const { show } = await moduleOf(entry, session);
+  let waiting;
+  const onWait = () => waiting || fill(main, (waiting = h('.page', heading(entry.title), notice('info', 'This page will load when the node is back.'))));
+  const { show } = await moduleOf(entry, session, { signal: page.signal, onWait, justAnswered });
   if (page.signal.aborted) return;
   fill(main, page.root);
   const navigate = show(page);
@@ -119,7 +138,7 @@ export async function route(main, session, { focus = false } = {}) {
   }
 }
 
-async function moduleOf(entry, session) {
+async function moduleOf(entry, session, options) {
   const message = (title, ...text) => ({ show: (page) => page.root.append(heading(title), notice('info', text)) });
   if (!entry) return message('No such page', 'The console has no page at this address. ', h('a', { href: '#/' }, 'Go to the home page.'));
   if (!entry.anyUser && !session.root) {
@@ -127,12 +146,9 @@ async function moduleOf(entry, session) {
       ' does not have that role. ', h('a', { href: href('keys') }, 'Browse the keys that you can read.'));
   }
   try {
-    const module = await import(entry.module);
-    if (module.stylesheet) await loadStylesheet(module.stylesheet);
-    return module;
+    return await loadModule(entry.module, options);
   } catch (error) {
-    reportError(error);
-    // A browser does not try a failed import again.
+    if (!options.signal.aborted) reportError(error);
     return message(entry.title, 'This page could not be loaded. ', h('button', { type: 'button', onclick: () => location.reload() }, 'Reload'));
   }
 }

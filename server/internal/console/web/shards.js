@@ -95,7 +95,7 @@ async function find(view, signal) {
   return { shards: byKey.shards ?? [], silent: byKey.silent_nodes ?? [], total: number(byKey.total), byID: byID.shards?.[0] };
 }
 
-// On a phone the table has one figure: the one that it is sorted by.
+// In a narrow window the table has one figure: the one that it is sorted by.
 function shardTable(shards, silent, order, label, empty) {
   const load = (field) => (shard) => (leaderOf(shard) ? quiet(compact(leaderOf(shard)[field])) : '–');
   return table({
@@ -105,13 +105,13 @@ function shardTable(shards, silent, order, label, empty) {
     columns: [
       { title: 'ID', cell: ({ descriptor: { id } }) => h('a.shard-id', { href: href(`shards/${id}`), 'aria-label': `Shard ${id}` }, id) },
       { title: 'Start', cell: (shard) => [isMeta(shard) ? h('span.muted', '(meta shard)') : bound(shard, 'start', 80), h('.narrow', troubles(shard))] },
-      { title: 'End', wide: true, cell: (shard) => !isMeta(shard) && bound(shard, 'end', 80) },
+      { title: 'End', widest: true, cell: (shard) => !isMeta(shard) && bound(shard, 'end', 80) },
       { title: 'State', wide: true, cell: state },
       { title: 'Nodes', cell: (shard) => h('span.nowrap', members(shard).map((member) => nodeChip(member.node, roleOf(shard, member), silent.includes(member.node)))) },
-      { title: 'Keys', numeric: true, wide: true, cell: (shard) => (isMeta(shard) ? '–' : quiet(count(shard.keys))) },
-      { title: 'Size', numeric: true, wide: order === 'reads' || order === 'writes', cell: (shard) => quiet(size(shard.bytes)) },
-      { title: 'Reads/s', numeric: true, wide: order !== 'reads', cell: load('reads_per_second') },
-      { title: 'Writes/s', numeric: true, wide: order !== 'writes', cell: load('writes_per_second') },
+      { title: 'Keys', numeric: true, widest: true, cell: (shard) => (isMeta(shard) ? '–' : quiet(count(shard.keys))) },
+      { title: 'Size', numeric: true, widest: order === 'reads' || order === 'writes', cell: (shard) => quiet(size(shard.bytes)) },
+      { title: 'Reads/s', numeric: true, widest: order !== 'reads', cell: load('reads_per_second') },
+      { title: 'Writes/s', numeric: true, widest: order !== 'writes', cell: load('writes_per_second') },
     ],
   });
 }

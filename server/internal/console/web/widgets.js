@@ -14,12 +14,13 @@ export function card(title, ...children) {
 }
 
 /**
- * table returns a table with a row for each item. A column is {title, cell(item), numeric, wide}; a phone leaves the wide ones out.
- * label names the table for screen readers. Without items the result is the sentence `empty`.
+ * table returns a table with a row for each item. A column is {title, cell(item), numeric, wide, widest}. A phone leaves the wide ones
+ * out, and a narrow window the widest ones already. label names the table for screen readers. Without items the result is the sentence
+ * `empty`.
  */
 export function table({ label, columns, items, empty = 'None.' }) {
   if (items.length === 0) return h('p.empty', empty);
-  const classes = (column) => [column.numeric && 'numeric', column.wide && 'wide'].filter(Boolean).join(' ') || null;
+  const classes = (column) => [column.numeric && 'numeric', column.wide && 'wide', column.widest && 'widest'].filter(Boolean).join(' ') || null;
   return h('.table-scroll', { tabindex: 0, role: 'group', 'aria-label': label },
     h('table', { 'aria-label': label },
       h('thead', h('tr', columns.map((column) => h('th', { scope: 'col', class: classes(column) }, column.title)))),
@@ -49,8 +50,12 @@ export function meter(fraction, tone) {
 /** keyText returns a key as text, cut after charactersMax. It wraps after separators, and its direction does not affect the text around it. */
 export function keyText(key, charactersMax = 80) {
   const text = showKey(key, charactersMax);
-  const names = text.split(/(?<=[^/:][/:])/).map((name, i) => [i > 0 && h('wbr'), name]);
-  return h('bdi.key', { dir: 'ltr', title: text.endsWith('…') ? formatKey(key, 1024) : null }, names);
+  return h('bdi.key', { dir: 'ltr', title: text.endsWith('…') ? formatKey(key, 1024) : null }, wrappable(text));
+}
+
+/** wrappable returns the nodes of a text that may wrap after its separators. */
+export function wrappable(text = '') {
+  return text.split(/(?<=[^/:][/:@])/).map((name, i) => [i > 0 && h('wbr'), name]);
 }
 
 /** nodeLink returns a link to the page of a node. */
