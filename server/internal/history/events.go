@@ -23,7 +23,9 @@ var allKeys = shard.Span{Start: shard.SystemSpan().Start, End: shard.UserSpan().
 
 // clusterEvents merges the journals of all nodes and the events of shards. It returns the newest, the oldest first.
 func (v *survey) clusterEvents(ctx context.Context) (events []*pb.ClusterEvent, warning string) {
-	ofShards := v.askWithShardEvents(ctx, &pb.NodeHistoryRequest{ClusterEvents: true}, allKeys)
+	stored := v.readStoredEvents(ctx)
+	v.ask(ctx, &pb.NodeHistoryRequest{ClusterEvents: true})
+	ofShards := v.findShardEvents(stored, allKeys)
 	var leaders, others []*pb.ClusterEvent
 	for _, e := range v.journalEvents() {
 		if e.Kind == eventLeaders {

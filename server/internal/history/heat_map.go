@@ -33,15 +33,16 @@ func (s *Service) HeatMap(ctx context.Context, q *pb.HeatMapRequest) (*pb.HeatMa
 		return nil, ctx.Err()
 	}
 	v := s.newSurvey()
-	remembered := func() time.Duration { return max(v.remembered(ctx), s.copies.remembered(v.began)) }
+	stored, directory := v.readStoredEvents(ctx), make(chan []*pb.Descriptor, 1)
+	go func() { directory <- s.cfg.Shards(ctx) }()
+	remembered := func() time.Duration { return max(v.remembered(ctx), s.copies.remembered(v.began), v.reachOf(stored)) }
 	if err := v.chooseWindow(q.Seconds, remembered); err != nil {
 		return nil, err
 	}
 	s.copies.addNodes(v)
 	span := prefixSpan(q.Prefix)
-	directory := make(chan []*pb.Descriptor, 1)
-	go func() { directory <- s.cfg.Shards(ctx) }()
-	events := v.askWithShardEvents(ctx, &pb.NodeHistoryRequest{Sample: true, Start: span.Start, End: span.End}, span)
+	v.ask(ctx, &pb.NodeHistoryRequest{Sample: true, Start: span.Start, End: span.End})
+	events := v.findShardEvents(stored, span)
 	keys, shards := v.sampledKeys(span, s.copies), shardsWithin(span, <-directory)
 
 	r := new(pb.HeatMapResponse)

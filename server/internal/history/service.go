@@ -187,7 +187,7 @@ func (v *survey) remembered(ctx context.Context) (longest time.Duration) {
 // chooseGrid lets steps begin at multiples of their length on the wall clock, so that they stay in place from call to call. With fit,
 // none begins more than length ago.
 func (v *survey) chooseGrid(length time.Duration, fit bool) {
-	step := stepLengths[slices.IndexFunc(stepLengths, func(step time.Duration) bool { return step*stepsMax >= min(length, kept) })]
+	step := stepOf(length)
 	end := v.endOfSteps(step)
 	steps := int((length + step - 1) / step)
 	if fit {
@@ -195,6 +195,12 @@ func (v *survey) chooseGrid(length time.Duration, fit bool) {
 	}
 	start := end - time.Duration(steps)*step
 	v.grid, v.startUnix = grid{start, step, steps}, (v.wall - (v.began - start)).Seconds()
+}
+
+// stepOf returns the shortest step that divides a length into at most stepsMax.
+func stepOf(length time.Duration) time.Duration {
+	suffices := func(step time.Duration) bool { return step*stepsMax >= min(length, kept) }
+	return stepLengths[slices.IndexFunc(stepLengths, suffices)]
 }
 
 // endOfSteps returns when the last step of a length ends.

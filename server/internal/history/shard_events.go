@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
@@ -75,28 +76,44 @@ type shardEvents struct {
 	omitted  bool         // some of the survey's steps may lack events
 }
 
-// askWithShardEvents is ask for a question that the nodes answer with their events in a span. It reads the stored ones
-// meanwhile.
-func (v *survey) askWithShardEvents(ctx context.Context, q *pb.NodeHistoryRequest, span shard.Span) shardEvents {
-	var stored catalog.StoredEvents
-	read := make(chan error)
-	go func() {
-		var err error
-		if v.ShardEvents.AreStored() {
-			stored, err = v.ShardEvents.Stored(ctx)
-		}
-		read <- err
-	}()
-	v.ask(ctx, q)
-	unread := <-read != nil
+// storedEvents waits for the events of the meta shard.
+type storedEvents func() (catalog.StoredEvents, error)
 
-	at := func(e *shardevent.Event) time.Duration { return v.began - (v.wall - wallTime(e)) }
-	replaced := stored.Truncated && len(stored.Events) > 0 && at(&stored.Events[0]) > v.grid.start
-	found := shardEvents{unread: unread, omitted: unread || replaced}
+// readStoredEvents begins to read them, so that the survey can ask the nodes meanwhile.
+func (v *survey) readStoredEvents(ctx context.Context) storedEvents {
+	read := sync.OnceValues(func() (catalog.StoredEvents, error) {
+		if !v.ShardEvents.AreStored() {
+			return catalog.StoredEvents{}, nil
+		}
+		return v.ShardEvents.Stored(ctx)
+	})
+	go read()
+	return read
+}
+
+// timeOf returns the time of a stored event by this node's clock.
+func (v *survey) timeOf(e *shardevent.Event) time.Duration { return v.began - (v.wall - wallTime(e)) }
+
+// reachOf returns how far back a map has to go for the stored events of the last hour. They outlast the nodes' figures.
+func (v *survey) reachOf(read storedEvents) (reach time.Duration) {
+	stored, _ := read() // findShardEvents reports the error
+	for i := range stored.Events {
+		if age := v.began - v.timeOf(&stored.Events[i]); age < kept {
+			reach = max(reach, age+2*stepOf(age))
+		}
+	}
+	return reach
+}
+
+// findShardEvents returns the stored events in a span, and those of the last answers.
+func (v *survey) findShardEvents(read storedEvents, span shard.Span) shardEvents {
+	stored, err := read()
+	replaced := stored.Truncated && len(stored.Events) > 0 && v.timeOf(&stored.Events[0]) > v.grid.start
+	found := shardEvents{unread: err != nil, omitted: err != nil || replaced}
 	var all []timedEvent
 	for _, e := range stored.Events {
 		if touches(span, e.Start, e.End) {
-			all = append(all, timedEvent{describeEvent(&e), at(&e)})
+			all = append(all, timedEvent{describeEvent(&e), v.timeOf(&e)})
 		}
 	}
 	for _, n := range v.nodes {

@@ -40,6 +40,22 @@ func TestStoredAndUnstoredEventsShowOnce(t *testing.T) {
 	c.expectEvents(t, "0 joined 0>1 []/0 ", "0 joined 0>2 []/0 ", "10 split 0>0 [3]/1 ", "20 split 0>0 [4]/1 ")
 }
 
+func TestMapReachesBackToEventsAfterAllNodesRestart(t *testing.T) {
+	for _, ago := range []time.Duration{0, 5*time.Minute + 58*time.Second, 17 * time.Minute, 58 * time.Minute} {
+		c := newCluster(1)
+		c.stored.Events = []shardevent.Event{c.split(3, shard.UserKey(nil))} // too old
+		c.now += 2 * time.Hour
+		c.stored.Events = append(c.stored.Events, c.split(4, shard.UserKey(nil)))
+		c.now += ago
+		c.start(1, true)
+		c.run(10*time.Second, steady)
+		r, err := c.HeatMap(t.Context(), &pb.HeatMapRequest{})
+		if err != nil || len(r.Events) != 1 || r.Events[0].Event.RightShard != 4 {
+			t.Errorf("after %v the map has %v: %v", ago, r.GetEvents(), err)
+		}
+	}
+}
+
 func TestShardsAndLeadersDisplaceNoEventOfANode(t *testing.T) {
 	c := newCluster(1)
 	for i := range clusterEventsMax + 10 {
