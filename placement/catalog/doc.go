@@ -1,7 +1,8 @@
 // Package catalog reads and writes the records of the meta shard: the nodes of the cluster,
 // their states and URLs, etcd's members, the directory of shards, the operations on shards that operators requested, the
 // counters that IDs come from, the cluster version, the settings with their types and bounds, the users
-// and roles, the limits, the events of shards, and the state of the backup and of restores. A caller gives New a KV that routes commands to the meta shard.
+// and roles, the limits, the events of shards, and the state of the backup and of restores.
+// A caller gives New a KV that routes commands to the meta shard.
 //
 // The records are ordinary records of an ordinary shard, without versions. The directory is an
 // index: the authority for a shard's descriptor is the shard's own log.

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// The ring takes at most 1 MiB. It has at least 512 events, and about 30,000 if they come at once and have short keys.
+	// The ring takes at most 1 MiB. It has at least 512 events, and about 30,000 after a burst with short keys.
 	eventRecords       = 512
 	eventBatchBytesMax = 2 << 10
 

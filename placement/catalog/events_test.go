@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"errors"
 	"testing"
 
 	"github.com/kiloraft/kiloraft/shard"
@@ -45,4 +46,14 @@ func TestNewEventsReplaceTheOldest(t *testing.T) {
 			t.Fatalf("event %d is of shard %d", i, e.Shard)
 		}
 	}
+}
+
+func FuzzDecodeEventBatch(f *testing.F) {
+	f.Add(encodeEventBatch(eventBatch{number: 7, events: []shardevent.Event{{Kind: shardevent.Split, Shard: 2}}}))
+	f.Add([]byte{eventsFormat})
+	f.Fuzz(func(t *testing.T, value []byte) {
+		if _, err := decodeEventBatch(value); err != nil && !errors.Is(err, shard.ErrMalformed) {
+			t.Fatal(err)
+		}
+	})
 }

@@ -56,8 +56,8 @@
 // # The directory
 //
 // A DirectoryUpdater works on every node. It writes the descriptors and terms of the shards that
-// the node leads to the directory. An EventWriter beside it stores their splits, merges and moves, which the directory's
-// records do not show: these lack the shard that a split came from, and are replaced.
+// the node leads to the directory. An EventWriter beside it stores their splits, merges and moves, which the
+// directory's records do not show: these lack the shard that a split came from, and are replaced.
 //
 // # Merges
 //

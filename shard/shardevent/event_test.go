@@ -13,7 +13,8 @@ func TestJointChangeIsOneMove(t *testing.T) {
 		return &shard.Descriptor{Replicas: []shard.Replica{{Node: 1, Role: first}, {Node: 4, Role: second}}}
 	}
 	joint := with(shard.Outgoing, shard.Incoming)
-	all := append(OfVoters(with(shard.Voter, shard.Learner), joint), OfVoters(joint, with(shard.Learner, shard.Voter))...)
+	all := OfVoters(with(shard.Voter, shard.Learner), joint)
+	all = append(all, OfVoters(joint, with(shard.Learner, shard.Voter))...)
 	if len(all) != 1 || all[0].Kind != Move || all[0].Source != 1 || all[0].Target != 4 {
 		t.Error(all)
 	}

@@ -185,7 +185,8 @@ func (s *suite) failoverIsOneStory(t *testing.T) {
 	b := s.openTab(t, desktop)
 	b.open(s.console() + "#/limits")
 	b.tolerate(unanswered)
-	evaluate[bool](b, `(window.said = new Set(), new MutationObserver(() => said.add(document.querySelector('.health')?.innerText ?? ''))
+	evaluate[bool](b, `(window.said = new Set(),
+		new MutationObserver(() => said.add(document.querySelector('.health')?.innerText ?? ''))
 		.observe(document.body, {childList: true, subtree: true, characterData: true}), true)`)
 	// The page and the doctor look during the election, if the machine is fast enough.
 	b.visit("overview")

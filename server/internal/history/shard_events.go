@@ -60,7 +60,8 @@ func wallTime(e *shardevent.Event) time.Duration {
 
 func describeEvent(e *shardevent.Event) *pb.ShardEvent {
 	return &pb.ShardEvent{Kind: string(e.Kind), Shard: uint64(e.Shard), RightShard: uint64(e.Right),
-		ConfVersion: e.ConfVersion, Start: e.Start, End: e.End, SourceNode: uint64(e.Source), TargetNode: uint64(e.Target)}
+		ConfVersion: e.ConfVersion, Start: e.Start, End: e.End,
+		SourceNode: uint64(e.Source), TargetNode: uint64(e.Target)}
 }
 
 // timedEvent is an event with its time by this node's clock.

@@ -86,7 +86,10 @@ func TestMissingEventsAreNamed(t *testing.T) {
 		"not finalized":         {func(c *cluster) { c.unfinalized = true }, warningNotFinalized, false},
 		"no meta shard":         {func(c *cluster) { c.storeErr = context.DeadlineExceeded }, warningUnread, true},
 		"replaced in the steps": {func(c *cluster) { c.stored.Truncated = true }, "", true},
-		"replaced before them":  {func(c *cluster) { c.stored.Truncated = true; c.run(2*time.Minute, steady) }, "", false},
+		"replaced earlier": {func(c *cluster) {
+			c.stored.Truncated = true
+			c.run(2*time.Minute, steady)
+		}, "", false},
 	} {
 		c := newCluster(1)
 		c.run(time.Minute, steady)
