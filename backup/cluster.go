@@ -19,6 +19,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/backup/repository"
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/placement/pins"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -97,6 +98,11 @@ func (p *process) readLimits(ctx context.Context) (repository.Section, error) {
 	}
 	set, err := limits.NewSet(all...)
 	return repository.Limits{Set: set}, err
+}
+
+func (p *process) listPins(ctx context.Context) (repository.Section, error) {
+	set, err := pins.FromResponse(call(ctx, p.Cluster.ListPins, &pb.ListPinsRequest{WithoutStatus: true}))
+	return repository.Pins{Set: set}, err
 }
 
 func (p *process) readPolicy(ctx context.Context) (repository.Section, error) {

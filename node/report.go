@@ -215,6 +215,14 @@ func describePlacement(s *driver.Summary) *pb.PlacementReport {
 	for _, note := range s.Shards {
 		r.Shards = append(r.Shards, &pb.PlacementNote{Id: uint64(note.Shard), Text: note.Text})
 	}
+	for _, status := range s.Pins {
+		info := &pb.PinInfo{Pin: status.Pin.Proto(), Known: true, Shards: uint64(status.Shards),
+			UnmetShards: uint64(status.Unmet), Obstacle: status.Obstacle}
+		for _, id := range status.Nodes {
+			info.Nodes = append(info.Nodes, uint64(id))
+		}
+		r.Pins = append(r.Pins, info)
+	}
 	for _, note := range s.Operations {
 		r.Operations = append(r.Operations, &pb.PlacementNote{Id: note.ID, Text: note.Text})
 	}

@@ -1,12 +1,14 @@
 package placement
 
 import (
+	"math"
 	"slices"
 
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// New voters are chosen one after the other, each as far as possible from those that stay and those chosen before.
+// New voters are chosen one after the other, each as far as possible from those that stay and those chosen before. For
+// a pinned shard, read "fits better" for "is farther" (pin.go).
 //
 // A stopgap is a replica that is nearer to the others than it should be. Rebalancing copies it a second time, and until
 // then the shard may depend on one zone. So only a repair takes one because the better nodes are busy: a voter too few
@@ -19,9 +21,9 @@ func (p *Plan) usableLearners(s *Shard, need *voterNeed) (usable []shard.Replica
 	learners := p.candidateLearners(&s.Descriptor)
 	for len(learners) > 0 && len(usable) < need.missing {
 		chosen := append(need.staying(&s.Descriptor), usable...)
-		best, bestDistance := 0, -1
+		best, bestDistance := 0, math.MinInt
 		for i, r := range learners {
-			distance := p.distanceFrom(p.node(r.Node), chosen, 0)
+			distance := p.fit(s, p.node(r.Node), chosen)
 			readier := s.caughtUp(r.ID) && !s.caughtUp(learners[best].ID)
 			if distance > bestDistance || (distance == bestDistance && readier) {
 				best, bestDistance = i, distance
@@ -54,11 +56,11 @@ func (p *Plan) mayTake(n *nodeStats, s *Shard) bool {
 
 // hasFartherTarget reports whether a node that may take a replica has more than a distance from others.
 func (p *Plan) hasFartherTarget(s *Shard, others []shard.Replica, distance int) bool {
-	if !p.hasLocalities() {
+	if !p.hasLocalities() && p.pinOf(s) == nil {
 		return false
 	}
 	for i := range p.nodes {
-		if n := &p.nodes[i]; p.distanceFrom(n, others, 0) > distance && p.mayTake(n, s) {
+		if n := &p.nodes[i]; p.fit(s, n, others) > distance && p.mayTake(n, s) {
 			return true
 		}
 	}
@@ -82,11 +84,10 @@ func (p *Plan) allocateTarget(s *Shard, need *voterNeed, limitLearners bool) *no
 		if (limitLearners && n.learners >= p.limits.LearnersMax) || !p.mayTake(n, s) {
 			continue
 		}
-		distance := p.distanceFrom(n, chosen, 0)
-		if distance < lost && !p.fitsStopgap(n, s.replicaCost()) {
+		if lost > 0 && p.distanceFrom(n, chosen, 0) < lost && !p.fitsStopgap(n, s.replicaCost()) {
 			continue
 		}
-		rank := 2 * distance
+		rank := 2 * p.fit(s, n, chosen)
 		if needsHome && !n.away {
 			rank++ // decides among nodes that are equally far
 		}
@@ -95,7 +96,7 @@ func (p *Plan) allocateTarget(s *Shard, need *voterNeed, limitLearners bool) *no
 		}
 	}
 	takesStopgap := need.repairs && p.rebalance // without rebalancing it would stay
-	if best != nil && limitLearners && !takesStopgap && p.hasFartherTarget(s, chosen, p.distanceFrom(best, chosen, 0)) {
+	if best != nil && limitLearners && !takesStopgap && p.hasFartherTarget(s, chosen, p.fit(s, best, chosen)) {
 		return nil
 	}
 	return best

@@ -13,12 +13,13 @@ func Decide(v View, limits Limits) []Step {
 // them with Next when other steps have ended.
 func (p *Plan) Decide(shards []*Shard) (steps []Step, deferred []*Shard) {
 	var byKind [Merge + 1][]*Shard
-	var healthy []*Shard // they need no step of their own
+	room := func() []*Shard { return make([]*Shard, 0, len(shards)) }
+	healthy := healthyShards{leadable: room(), movable: room(), unevenLeaders: room(), unevenReplicas: room()}
 	var meta *Shard
 	busy, mayRebalance := false, true
 	for _, s := range shards {
-		st, ok := p.Next(s)
 		need := p.voterNeed(s)
+		st, ok := p.next(s, &need)
 		needs := s.Relocation != nil || s.Pair != nil || s.Descriptor.Merge.Phase != shard.NoMerge || !need.none()
 		busy = busy || needs
 		mayRebalance = mayRebalance && !p.blocksRebalancing(s, &need)
@@ -30,7 +31,7 @@ func (p *Plan) Decide(shards []*Shard) (steps []Step, deferred []*Shard) {
 		case s.Descriptor.ID == shard.MetaID:
 			meta = s
 		default:
-			healthy = append(healthy, s)
+			healthy.add(p, s)
 		}
 	}
 	for _, sameKind := range byKind {
@@ -47,18 +48,52 @@ func (p *Plan) Decide(shards []*Shard) (steps []Step, deferred []*Shard) {
 		}
 	}
 	if !p.paused && !p.waveUnderWay(shards) {
-		steps = append(steps, p.rebalanceAll(healthy, meta, busy, mayRebalance)...)
+		steps = append(steps, p.rebalanceAll(&healthy, meta, busy, mayRebalance)...)
 		steps = append(steps, p.initialSplits(shards, steps)...)
 	}
 	return steps, deferred
 }
 
+// healthyShards need no step of their own. Pins leave a cluster unbalanced for good, so the shards that they hold are
+// set aside once, and not examined by every rule of every decision.
+type healthyShards struct {
+	leadable []*Shard // no pin names their leader
+	movable  []*Shard // their replicas have somewhere to go
+	// Of those, the ones whose leader or replicas may have a node with less to do.
+	unevenLeaders, unevenReplicas []*Shard
+	offPin                        []*Shard // their leader or a replica would fit better elsewhere
+}
+
+func (h *healthyShards) add(p *Plan, s *Shard) {
+	pin := p.pinOf(s)
+	var leader *nodeStats
+	var held, fixed bool
+	if pin != nil {
+		leader, held = p.pinnedLeader(s), p.heldReplicas(s) == len(s.Descriptor.Replicas)
+		fixed = held && len(pin.nodes) == len(s.Descriptor.Replicas)
+	}
+	if leader == nil {
+		if h.leadable = append(h.leadable, s); !held || pin.unevenLeaders {
+			h.unevenLeaders = append(h.unevenLeaders, s)
+		}
+	}
+	if !fixed {
+		if h.movable = append(h.movable, s); !held || pin.unevenReplicas {
+			h.unevenReplicas = append(h.unevenReplicas, s)
+		}
+	}
+	mayGain := pin != nil && (!fixed || p.isCrowded(&s.Descriptor))
+	if (leader != nil && leader.id != s.Leader) || (mayGain && p.bestGain(s) > 0) {
+		h.offPin = append(h.offPin, s)
+	}
+}
+
 // rebalanceAll decides and begins steps for healthy shards. Replicas move only while all shards
 // are healthy: missing replicas go first, and are put where they are best. meta is the meta shard
 // if it is healthy, or nil.
-func (p *Plan) rebalanceAll(healthy []*Shard, meta *Shard, busy, mayRebalance bool) (steps []Step) {
+func (p *Plan) rebalanceAll(healthy *healthyShards, meta *Shard, busy, mayRebalance bool) (steps []Step) {
 	decided := map[shard.ID]bool{} // shards that have got a step here
-	all := healthy
+	all := healthy.movable
 	if meta != nil {
 		// The meta shard's leader goes home first. Placement goes with it, and does the rest from there.
 		if steps = p.leadersHome([]*Shard{meta}, decided); steps != nil {
@@ -66,17 +101,21 @@ func (p *Plan) rebalanceAll(healthy []*Shard, meta *Shard, busy, mayRebalance bo
 		}
 		all = append(all, meta)
 	}
-	steps = p.gatherLeaders(healthy, meta, decided)
-	steps = append(steps, p.leadersHome(healthy, decided)...)
+	steps = p.leadersToPins(healthy.offPin, decided)
+	steps = append(steps, p.gatherLeaders(healthy.leadable, meta, decided)...)
+	steps = append(steps, p.leadersHome(healthy.leadable, decided)...)
+	if mayRebalance {
+		steps = append(steps, p.followPins(healthy.offPin, decided)...)
+	}
 	moveReplicas := p.rebalance && mayRebalance
 	if moveReplicas {
 		steps = append(steps, p.improveDiversity(all, decided)...)
 		steps = append(steps, p.replicasHome(all, decided)...)
-		steps = append(steps, p.rebalanceReplicas(healthy, decided)...)
+		steps = append(steps, p.rebalanceReplicas(healthy.unevenReplicas, decided)...)
 	}
-	steps = append(steps, p.rebalanceLeaders(healthy, decided)...)
+	steps = append(steps, p.rebalanceLeaders(healthy.unevenLeaders, decided)...)
 	if moveReplicas {
-		steps = append(steps, p.rebalanceLoad(healthy, decided)...)
+		steps = append(steps, p.rebalanceLoad(healthy.movable, decided)...)
 	}
 	// Placement runs on the meta shard's leader, and a transfer interrupts it. So that leader
 	// moves only when nothing else is to be done and moving others has not balanced the load.
@@ -92,6 +131,11 @@ func (p *Plan) rebalanceAll(healthy []*Shard, meta *Shard, busy, mayRebalance bo
 // Next returns the step that the shard needs now, whatever the limit on steps. The caller
 // passes it to Begin if it carries it out.
 func (p *Plan) Next(s *Shard) (Step, bool) {
+	need := p.voterNeed(s)
+	return p.next(s, &need)
+}
+
+func (p *Plan) next(s *Shard, need *voterNeed) (Step, bool) {
 	if !p.eligible(s) {
 		return Step{}, false
 	}
@@ -118,26 +162,25 @@ func (p *Plan) Next(s *Shard) (Step, bool) {
 			return st, true
 		}
 	}
-	need := p.voterNeed(s)
-	if member, ok := p.toRebuild(s, &need); ok {
+	if member, ok := p.toRebuild(s, need); ok {
 		return p.rebuild(s, member)
 	}
 	if !need.none() && (!p.paused || p.hasLeavingNode(d)) {
-		if st, ok := p.upReplicate(s, &need); ok {
+		if st, ok := p.upReplicate(s, need); ok {
 			return st, true
 		}
 	}
-	if st, ok := p.removeSpareLearner(s, &need); ok {
+	if st, ok := p.removeSpareLearner(s, need); ok {
 		return st, true
 	}
 	if s.Pair != nil {
 		return p.merge(s)
 	}
 	if need.none() {
-		if st, ok := p.supplyLearnerNode(s, &need); ok {
+		if st, ok := p.supplyLearnerNode(s, need); ok {
 			return st, true
 		}
-		if st, ok := p.removeSurplusVoter(s, &need); ok {
+		if st, ok := p.removeSurplusVoter(s, need); ok {
 			return st, true
 		}
 		if st, ok := p.split(s); ok {

@@ -156,7 +156,10 @@ func PairByLocality(relocations []Relocation, locality func(shard.NodeID) shard.
 	return relocations
 }
 
-// improveDiversity decides and begins moves that put shards' replicas farther apart.
+const diversityReason = "to spread it over more localities"
+
+// improveDiversity decides and begins moves that put shards' replicas farther apart. followPins does so for pinned
+// ones.
 func (p *Plan) improveDiversity(healthy []*Shard, decided map[shard.ID]bool) (steps []Step) {
 	if !p.hasLocalities() {
 		return nil
@@ -165,11 +168,12 @@ func (p *Plan) improveDiversity(healthy []*Shard, decided map[shard.ID]bool) (st
 		if p.AtStepLimit() {
 			break
 		}
-		if decided[s.Descriptor.ID] || !p.isMovable(s) || !p.canImproveDiversity(&s.Descriptor) {
+		if p.pinOf(s) != nil || decided[s.Descriptor.ID] || !p.isMovable(s) || !p.canImproveDiversity(&s.Descriptor) {
 			continue
 		}
-		if source, target := p.diversityMove(s); target != nil {
-			steps = append(steps, p.beginMove(s, Relocation{Source: source.id, Target: target.id, Reason: "to spread it over more localities"}))
+		if source, target := p.bestMove(s, 0); target != nil {
+			r := Relocation{Source: source.id, Target: target.id, Reason: diversityReason}
+			steps = append(steps, p.beginMove(s, r))
 			decided[s.Descriptor.ID] = true
 		}
 	}
@@ -214,23 +218,22 @@ func (p *Plan) anyDiversityGain(d *shard.Descriptor) bool {
 	return false
 }
 
-// diversityMove returns the move that improves the shard's diversity the most. Among equal moves
+// bestMove returns the move with the highest moveGain above least. Among equal moves
 // it takes the one from the node with the highest score to the one with the lowest. target is nil
 // if there is none.
-func (p *Plan) diversityMove(s *Shard) (source, target *nodeStats) {
-	d := &s.Descriptor
-	best := 0
+func (p *Plan) bestMove(s *Shard, least int) (source, target *nodeStats) {
+	d, targets := &s.Descriptor, p.moveTargets(s)
+	best := least
 	for _, r := range d.Replicas {
 		from := p.node(r.Node)
 		if from == nil || from.moves >= p.limits.MovesMax {
 			continue
 		}
-		for i := range p.nodes {
-			to := &p.nodes[i]
-			if !p.acceptsMove(to, d) || !p.spaceAllowsMove(from, to, s.replicaCost()) {
+		for _, to := range targets {
+			if !p.acceptsMove(to, d) || (!p.spaceAllowsMove(from, to, s.replicaCost()) && p.pull(s, to) == 0) {
 				continue
 			}
-			gain := p.diversityGain(d, from, to)
+			gain := p.moveGain(s, from, to)
 			if gain > best || gain == best && target != nil && (p.isBetterSource(s, from, source) || from == source && to.score() < target.score()) {
 				source, target, best = from, to, gain
 			}

@@ -31,9 +31,10 @@
 //  5. remove a learner that is not needed, or else demote voters beyond the replication factor (Limits.Exact). Or give
 //     a replica to a node that may not vote yet (learner_nodes.go);
 //  6. absorb its right neighbour, if the two are a Pair and on the same nodes (merge.go);
-//  7. split the shard where its leader suggests it, by load only if that helps (split_by_load.go), and by size
-//     unless that would only slow down transactions (transactions.go). A shard that is too large for a member's
-//     disk is split in any case, and before step 4 if that member waits for a snapshot (split_by_space.go);
+//  7. split the shard at the ends of pinned prefixes, or where its leader suggests it: by load only if that helps
+//     (split_by_load.go), and by size unless that would only slow down transactions (transactions.go). A shard that
+//     is too large for a member's disk is split in any case, and before step 4 if that member waits for a snapshot
+//     (split_by_space.go);
 //  8. after an up-replication, transfer leadership to the voter's node with the least load.
 //
 // A new cluster of thousands of shards begins with a few dozen. They are split into the others once all are
@@ -41,17 +42,18 @@
 //
 // Neighbours that have been small and cold for long become a Pair, unless an operator chose their border or some shard
 // needs repair. So do those that transactions keep joining, while the cluster has no more nodes than replicas.
-// No merge makes a shard too large for a disk.
+// No merge makes a shard too large for a disk, or crosses the end of a pinned prefix.
 // A shard whose merge is open or frozen only gets step 2.
 //
 // # Rebalancing
 //
 // For healthy shards, which need none of these steps, Decide looks for improvements in this order:
 //
-//  1. transfer leadership to View.Home, the meta shard's first. Only nodes there get leaders by the later rules. A
-//     HomeChooser decides where the home is (home.go). The only shard of a cluster is led with the meta shard, and so are
-//     those that write much while a Gatherer allows it (gather.go). The later rules leave these leaders alone;
-//  2. improve diversity: move replicas to nodes whose localities are farther apart;
+//  1. transfer leadership to the node that a pin names, or else to View.Home, the meta shard's first. Only nodes at
+//     home get leaders by the later rules. A HomeChooser decides where the home is (home.go). The only shard of a
+//     cluster is led with the meta shard, and so are those that write much while a Gatherer allows it (gather.go). The
+//     later rules leave these leaders and pinned ones alone;
+//  2. move replicas to their pins, and improve diversity: move replicas to nodes whose localities are farther apart;
 //  3. move a replica home, if the shard has none there and keeps its diversity. No later rule takes the last one away;
 //  4. rebalance replicas: move them from the nodes that store the most for their disk space to
 //     those that store the least. A replica costs its bytes and a constant;
@@ -69,10 +71,17 @@
 //
 // # Zones and regions
 //
-// The most diverse layout survives the loss of a region or a zone if any does (diversity.go). No move lowers diversity,
-// and a new voter goes as far from the others as it can. Only a repair takes a nearer node because the better ones are
-// busy (allocate.go). Other changes wait, also for a node that drains or restarts if the shard needs it to survive as
-// much as before (survival.go).
+// The most diverse layout survives the loss of a region or a zone if any does (diversity.go). Only a pin lowers
+// diversity, and a new voter goes as far from the others as it can. Only a repair takes a nearer node because the
+// better ones are busy (allocate.go). Other changes wait, also for a node that drains or restarts if the shard needs it
+// to survive as much as before (survival.go).
+//
+// # Pins
+//
+// View.Pins keep prefixes on chosen nodes. A pin changes only which nodes the rules above prefer (pin.go). It weighs
+// more than diversity, the home and balance, and less than the number of voters, the survival of zones (crowding.go),
+// disk space and drains. So the rules are safe with any pin. Plan.PinRefusal tells an operator at once that one could
+// not be met, and Plan.PinStatuses why one is not (explain_pins.go).
 //
 // # Where leaders are
 //
@@ -122,6 +131,7 @@
 //
 //	driver          carries out the steps, on the leader of the meta shard
 //	catalog         reads and writes the records of the meta shard
+//	pins            the pins of prefixes to nodes, and their encoding
 //	successor       ranks the voters that could lead a shard
 //	exposure        finds the zone or region without which a shard has no majority
 //	crossing        samples of the transactions that cross shard boundaries, and the record of postponed splits

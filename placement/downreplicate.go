@@ -89,8 +89,8 @@ func (p *Plan) whySurplusStays(s *Shard) string {
 	return ""
 }
 
-// compareUse orders the nodes of a shard's voters, the one that it can best spare first: that which adds the least
-// diversity, then one that does not lead, then the fullest.
+// compareUse orders the nodes of a shard's voters, the one that it can best spare first: that which fits
+// worst, then one that does not lead, then the fullest.
 func (p *Plan) compareUse(s *Shard, all []shard.Replica, a, b *nodeStats) int {
 	leads := func(n *nodeStats) int {
 		if n.id == s.Leader {
@@ -99,7 +99,7 @@ func (p *Plan) compareUse(s *Shard, all []shard.Replica, a, b *nodeStats) int {
 		return 0
 	}
 	keeps := func(n *nodeStats) float64 { return float64(n.replicaCost-n.demotedCost) / n.weight }
-	return cmp.Or(cmp.Compare(p.distanceFrom(a, all, a.id), p.distanceFrom(b, all, b.id)),
+	return cmp.Or(cmp.Compare(p.fit(s, a, all), p.fit(s, b, all)),
 		cmp.Compare(leads(a), leads(b)), cmp.Compare(keeps(b), keeps(a)))
 }
 

@@ -57,7 +57,7 @@ func (p *Plan) Explain(s *Shard) string {
 	if p.spaceLack(s).needsSplit() {
 		return p.spaceLackText(s)
 	}
-	return ""
+	return p.explainPin(s)
 }
 
 func (p *Plan) explainRelocation(s *Shard) string {

@@ -28,6 +28,29 @@ func (p *Plan) Forecast(shards []*Shard) {
 	}
 }
 
+// ForecastPin is Forecast for the moves and the transfer that a shard's pin calls for.
+func (p *Plan) ForecastPin(s *Shard) {
+	if p.paused || p.pinOf(s) == nil || !p.eligible(s) {
+		return
+	}
+	for range s.Descriptor.Replicas {
+		source, target := p.bestMove(s, pullWeight/2)
+		if target == nil || !p.isMovable(s) {
+			break
+		}
+		s.Relocation = &Relocation{Source: source.id, Target: target.id}
+		p.countRelocation(s)
+		p.Forecast([]*Shard{s})
+		if state, _ := p.CheckRelocation(s); state != RelocationDone {
+			return
+		}
+		s.Relocation = nil
+	}
+	if st, ok := p.leaderToPin(s); ok {
+		s.apply(&st)
+	}
+}
+
 // catchUp gives every learner that its leader hears from the leader's whole log, and every
 // member that was added by the forecast.
 func (s *Shard) catchUp() {
@@ -45,6 +68,9 @@ func (s *Shard) apply(st *Step) bool {
 	if st.Kind == TransferLeader {
 		s.Leader = st.Node
 		return true
+	}
+	if st.Kind == Split {
+		return false // the sizes of its parts are not known
 	}
 	m := st.Membership()
 	d, err := m.Apply(&s.Descriptor)

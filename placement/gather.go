@@ -101,7 +101,7 @@ func (p *Plan) gatherDemand(shards []*Shard) (demand gatherDemand) {
 			continue
 		}
 		led[i] += s.RecentWrites
-		if _, member := s.Descriptor.ReplicaOn(p.oracle.id); !member || !p.isBusy(s) {
+		if _, member := s.Descriptor.ReplicaOn(p.oracle.id); !member || !p.isBusy(s) || p.pinnedLeader(s) != nil {
 			continue
 		}
 		demand.shards++

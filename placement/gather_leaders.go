@@ -34,7 +34,7 @@ func (p *Plan) isBusy(s *Shard) bool {
 
 // belongsToOracle reports whether the shard is to be led on the oracle's node.
 func (p *Plan) belongsToOracle(s *Shard) bool {
-	return p.oracle != nil && (isOnlyShard(s) || (p.gather && p.isBusy(s)))
+	return p.oracle != nil && (isOnlyShard(s) || (p.gather && p.isBusy(s))) && p.pinnedLeader(s) == nil
 }
 
 // staysWithOracle reports whether the shard's leader is exempt from balancing. The meta shard's is while any shard is

@@ -172,6 +172,9 @@ func (p *Plan) MergeRefusal(pair *Pair) string {
 	if p.merging.Standby {
 		return "not while the cluster is a standby"
 	}
+	if why := p.whyPinSeparates(pair); why != "" {
+		return why
+	}
 	for _, s := range pair.Shards() {
 		if why := p.shardRefusesMerge(s); why != "" {
 			return why
@@ -275,6 +278,9 @@ func (p *Plan) whyNodesPostponeMerge(pair *Pair) string {
 	mover, host := &pair.Mover.Descriptor, &pair.other(pair.Mover).Descriptor
 	if p.survivedNow(host) > p.survivedNow(mover) {
 		return fmt.Sprintf("not while shard %d is spread over fewer localities than shard %d", host.ID, mover.ID)
+	}
+	if p.heldReplicas(pair.other(pair.Mover)) < p.heldReplicas(pair.Mover) {
+		return fmt.Sprintf("not while shard %d has fewer replicas on pinned nodes than shard %d", host.ID, mover.ID)
 	}
 	for _, r := range pair.Relocations() {
 		if !p.rebalance {

@@ -70,14 +70,13 @@ func (p *Plan) replicasHome(healthy []*Shard, decided map[shard.ID]bool) (steps 
 // target is nil if there is none.
 func (p *Plan) homeMove(s *Shard) (source, target *nodeStats) {
 	d := &s.Descriptor
-	for i := range p.nodes {
-		n := &p.nodes[i]
+	for _, n := range p.moveTargets(s) {
 		if !n.mayLead() || !p.acceptsMove(n, d) || (target != nil && n.score() >= target.score()) {
 			continue
 		}
 		for _, r := range d.Replicas {
 			m := p.node(r.Node)
-			if m.moves >= p.limits.MovesMax || !p.spaceAllowsMove(m, n, s.replicaCost()) || !p.keepsSpread(d, m, n) {
+			if m.moves >= p.limits.MovesMax || !p.spaceAllowsMove(m, n, s.replicaCost()) || !p.keepsSpread(s, m, n) {
 				continue
 			}
 			if target != n || p.isBetterSource(s, m, source) {
@@ -103,7 +102,7 @@ func (p *Plan) takesLastFromHome(d *shard.Descriptor, source, target *nodeStats)
 	return !source.away && target.away && p.atHome(d.Replicas) == 1
 }
 
-// keepsSpread reports whether a move keeps a shard's diversity, and a replica at home.
-func (p *Plan) keepsSpread(d *shard.Descriptor, source, target *nodeStats) bool {
-	return p.diversityGain(d, source, target) >= 0 && !p.takesLastFromHome(d, source, target)
+// keepsSpread reports whether a move keeps a shard's diversity, its pin, and a replica at home.
+func (p *Plan) keepsSpread(s *Shard, source, target *nodeStats) bool {
+	return p.moveGain(s, source, target) >= 0 && !p.takesLastFromHome(&s.Descriptor, source, target)
 }

@@ -286,7 +286,7 @@ func TestDeadAndLeavingNodesOfDifferentKindsAreReplaced(t *testing.T) {
 		p := NewPlan(w.view(), Limits{})
 		for _, s := range w.shards {
 			if d := &s.Descriptor; p.isMovable(s) && p.canImproveDiversity(d) && p.ScatterRefusal(s) == "" {
-				if _, target := p.diversityMove(s); target != nil {
+				if _, target := p.bestMove(s, 0); target != nil {
 					t.Fatalf("seed %d: shard %d could be more diverse: %+v at %v, %v", seed, d.ID, d.Replicas, w.localities, w.state)
 				}
 			}

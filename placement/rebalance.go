@@ -19,12 +19,8 @@ const (
 type rebalancer struct {
 	plan    *Plan
 	decided map[shard.ID]bool
-	// shards has, by index of node, the shards with a voter there that may move. A list is
-	// sorted from the largest shard to the smallest when it is first needed.
-	shards [][]*Shard
-	sorted []bool
-	// toArea caches shardsFor, by index of source, tier and area.
-	toArea map[[3]int][]*Shard
+	// lists caches listsOn, by index of node.
+	lists [][]shardList
 	// exhausted has pairs of nodes between which nothing can move.
 	exhausted map[[2]int]bool
 	// acrossMean allows only moves from nodes above the mean score to nodes below it. Others
@@ -32,6 +28,17 @@ type rebalancer struct {
 	acrossMean bool
 	examined   int
 }
+
+// shardList has shards with a voter on one node. Those that a pin holds there have a list of their own, which only the
+// pin's nodes look at. It is sorted from the largest shard to the smallest when it is first needed.
+type shardList struct {
+	pin    *pinStats
+	shards []*Shard
+	toArea map[[2]int][]*Shard // caches shardsFor, by tier and area
+}
+
+// hasOwnMeans reports whether zones or pins may keep groups of nodes from reaching the mean score.
+func (p *Plan) hasOwnMeans() bool { return p.hasLocalities() || p.pins != nil }
 
 // rebalanceReplicas decides and begins moves from the nodes with the highest score to those with
 // the lowest, as many as may be under way. Moves under way count as done. Large shards move
@@ -41,8 +48,8 @@ func (p *Plan) rebalanceReplicas(healthy []*Shard, decided map[shard.ID]bool) (s
 	for !p.AtStepLimit() {
 		s, source, target := b.nextMove(healthy)
 		if s == nil && b.acrossMean && !p.anyMoves() {
-			b.acrossMean = false // localities may forbid the moves across the mean
-			if p.hasLocalities() {
+			b.acrossMean = false // localities and pins may forbid the moves across the mean
+			if p.hasOwnMeans() {
 				clear(b.exhausted) // other shards fit now
 			}
 			continue
@@ -89,8 +96,13 @@ func (b *rebalancer) nextMove(healthy []*Shard) (s *Shard, source, target *nodeS
 			if target.moves >= p.limits.MovesMax || target.learners >= p.limits.LearnersMax || b.exhausted[pair] {
 				continue
 			}
-			if s := b.pickShard(healthy, order[i], k); s != nil {
-				return s, source, target
+			lists := b.listsOn(healthy, source)
+			for l := range lists {
+				if list := &lists[l]; list.pin == nil || list.pin.holds(target) > 0 {
+					if s := b.pickShard(list, source, target); s != nil {
+						return s, source, target
+					}
+				}
 			}
 			b.exhausted[pair] = true
 		}
@@ -116,15 +128,14 @@ func (p *Plan) candidatesByScore() []int {
 // source's surplus and the target's deficit, within the tolerance. A shard that source does not
 // lead is preferred if it has at least half that size, since then no leader has to move. If none
 // fits, pickShard returns the smallest larger one that is worth a move, or nil.
-func (b *rebalancer) pickShard(healthy []*Shard, sourceIndex, targetIndex int) *Shard {
+func (b *rebalancer) pickShard(list *shardList, source, target *nodeStats) *Shard {
 	p := b.plan
-	source, target := &p.nodes[sourceIndex], &p.nodes[targetIndex]
-	shards := b.shardsFor(healthy, sourceIndex, target)
+	shards := b.shardsFor(list, source, target)
 	surplus := source.replicaCost - int64(float64(p.meanReplicaCost)*source.weight)
 	deficit := int64(float64(p.meanReplicaCost)*target.weight) - target.replicaCost
 	fits := min(surplus, deficit)
 	fits += min(fits, int64(p.scoreTolerance))
-	if !b.acrossMean && p.hasLocalities() { // a zone has a mean of its own: what fits makes the two nodes equal
+	if !b.acrossMean && p.hasOwnMeans() { // what fits makes the two nodes equal
 		fits = int64((source.score() - target.score()) / (1/source.weight + 1/target.weight))
 	}
 	var led, tooLarge *Shard
@@ -135,7 +146,7 @@ func (b *rebalancer) pickShard(healthy []*Shard, sourceIndex, targetIndex int) *
 		b.examined++
 		d, cost := &s.Descriptor, s.replicaCost()
 		if _, member := d.ReplicaOn(target.id); member || b.decided[d.ID] || !p.isMoveWorthwhile(source, target, cost) ||
-			!p.spaceAllowsMove(source, target, cost) || !p.keepsSpread(d, source, target) {
+			!p.spaceAllowsMove(source, target, cost) || !p.keepsSpread(s, source, target) {
 			continue
 		}
 		switch {
@@ -155,56 +166,70 @@ func (b *rebalancer) pickShard(healthy []*Shard, sourceIndex, targetIndex int) *
 	return led
 }
 
-// shardsFor returns those of shardsOn that keep their diversity in the locality of target. The others must not use up
+// shardsFor returns those of a list that keep their diversity in the locality of target. The others must not use up
 // the bounds on what is examined, or they would hide the same moves from every decision. The list is narrowed tier by
 // tier, so one pass rules out all nodes of a zone.
-func (b *rebalancer) shardsFor(healthy []*Shard, sourceIndex int, target *nodeStats) []*Shard {
+func (b *rebalancer) shardsFor(list *shardList, source, target *nodeStats) []*Shard {
 	p := b.plan
-	source, shards := &p.nodes[sourceIndex], b.shardsOn(healthy, sourceIndex)
+	if list.toArea == nil {
+		slices.SortFunc(list.shards, func(a, b *Shard) int {
+			return cmp.Or(cmp.Compare(b.replicaCost(), a.replicaCost()), cmp.Compare(b.Descriptor.ID, a.Descriptor.ID))
+		})
+		list.toArea = map[[2]int][]*Shard{}
+	}
+	shards := list.shards
 	for tier, areas := range p.localities.areas {
 		if areas[source.locality] == areas[target.locality] {
 			continue
 		}
-		key := [3]int{sourceIndex, tier, areas[target.locality]}
-		allowed, cached := b.toArea[key]
+		key := [2]int{tier, areas[target.locality]}
+		allowed, cached := list.toArea[key]
 		if !cached {
 			for _, s := range shards {
 				if !p.losesDiversity(&s.Descriptor, source, target, tier) {
 					allowed = append(allowed, s)
 				}
 			}
-			b.toArea[key] = allowed
+			list.toArea[key] = allowed
 		}
 		shards = allowed
 	}
 	return shards
 }
 
-// shardsOn returns the shards with a voter on a node that may move, the largest first.
-func (b *rebalancer) shardsOn(healthy []*Shard, node int) []*Shard {
+// listsOn returns the shards with a voter on a node that may move. The first list has those that no pin holds there.
+func (b *rebalancer) listsOn(healthy []*Shard, node *nodeStats) []shardList {
 	p := b.plan
-	if b.shards == nil {
-		b.shards, b.sorted = make([][]*Shard, len(p.nodes)), make([]bool, len(p.nodes))
-		b.toArea = map[[3]int][]*Shard{}
-		for _, s := range healthy {
-			if b.decided[s.Descriptor.ID] || !p.isMovable(s) {
-				continue
-			}
-			for _, r := range s.Descriptor.Replicas {
-				// The leader's replica cannot move without a transfer.
-				if i := p.index(r.Node); i >= 0 && (r.Node != s.Leader || !p.postpones(&p.nodes[i])) {
-					b.shards[i] = append(b.shards[i], s)
-				}
+	if b.lists != nil {
+		return b.lists[node.index]
+	}
+	b.lists = make([][]shardList, len(p.nodes))
+	for i := range b.lists {
+		b.lists[i] = []shardList{{}}
+	}
+	for _, s := range healthy {
+		pin := p.pinOf(s)
+		if b.decided[s.Descriptor.ID] || !p.isMovable(s) {
+			continue
+		}
+		for _, r := range s.Descriptor.Replicas {
+			// The leader's replica cannot move without a transfer.
+			if n := p.node(r.Node); n != nil && (r.Node != s.Leader || !p.postpones(n)) && pin.holds(n) != leaderPull {
+				b.add(s, pin, n)
 			}
 		}
 	}
-	if !b.sorted[node] {
-		slices.SortFunc(b.shards[node], func(a, b *Shard) int {
-			return cmp.Or(cmp.Compare(b.replicaCost(), a.replicaCost()), cmp.Compare(b.Descriptor.ID, a.Descriptor.ID))
-		})
-		b.sorted[node] = true
+	return b.lists[node.index]
+}
+
+func (b *rebalancer) add(s *Shard, pin *pinStats, n *nodeStats) {
+	lists, i := &b.lists[n.index], 0
+	if pin.holds(n) > 0 {
+		if i = slices.IndexFunc(*lists, func(l shardList) bool { return l.pin == pin }); i < 0 {
+			i, *lists = len(*lists), append(*lists, shardList{pin: pin})
+		}
 	}
-	return b.shards[node]
+	(*lists)[i].shards = append((*lists)[i].shards, s)
 }
 
 // isMovable reports whether a replica of the shard may move automatically: all members are voters

@@ -1,14 +1,25 @@
 package placement
 
-import "github.com/kiloraft/kiloraft/shard"
+import (
+	"slices"
+
+	"github.com/kiloraft/kiloraft/shard"
+)
 
 // rebalanceLeader decides whether the shard's leader moves to its transfer target. Every such
 // transfer makes the load of two nodes more equal, so transfers end. The gain has to exceed a
 // tolerance, which is a part of the mean load. With 0 any gain is enough.
 func (p *Plan) rebalanceLeader(s *Shard, tolerance float64) (Step, bool) {
 	source := p.node(s.Leader)
-	if source == nil || p.staysWithOracle(s) {
+	if source == nil || p.staysWithOracle(s) || p.pinnedLeader(s) != nil {
 		return Step{}, false
+	}
+	gains := func(r shard.Replica) bool {
+		n := p.node(r.Node)
+		return n != nil && p.transferExceeds(source, n, s.leaderCost(), tolerance)
+	}
+	if !slices.ContainsFunc(s.Descriptor.Replicas, gains) {
+		return Step{}, false // as for nearly all shards, so the voters are not ranked
 	}
 	target, _ := p.transferTarget(s, nil)
 	if target == nil || !target.mayLead() || p.postponesTransfer(source, target) {
@@ -54,10 +65,11 @@ func (p *Plan) rebalanceLeaders(healthy []*Shard, decided map[shard.ID]bool) (st
 			byLeader[i] = append(byLeader[i], s)
 		}
 	}
-	for !p.AtStepLimit() {
-		source := p.mostLoaded(byLeader)
-		if source < 0 {
-			return steps
+	for source := -1; !p.AtStepLimit(); {
+		if source < 0 || len(byLeader[source]) == 0 {
+			if source = p.mostLoaded(byLeader); source < 0 {
+				return steps
+			}
 		}
 		rest := byLeader[source]
 		s := rest[len(rest)-1]
@@ -67,6 +79,7 @@ func (p *Plan) rebalanceLeaders(healthy []*Shard, decided map[shard.ID]bool) (st
 			p.Begin(&st)
 			steps = append(steps, st)
 			decided[s.Descriptor.ID] = true
+			source = -1
 		}
 	}
 	return steps

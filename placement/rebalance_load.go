@@ -46,11 +46,11 @@ func (p *Plan) hotShards(healthy []*Shard, decided map[shard.ID]bool) []*Shard {
 	}
 	var hot []*Shard
 	for _, s := range healthy {
-		if p.staysWithOracle(s) {
+		if p.staysWithOracle(s) || s.leaderCost() < 2*leaderBaseCost || p.pinnedLeader(s) != nil {
 			continue
 		}
 		leader := p.node(s.Leader)
-		if leader != nil && leader.isCandidate() && s.leaderCost() >= 2*leaderBaseCost && p.isTransferWorthwhile(leader, idlest, s.leaderCost()) && !decided[s.Descriptor.ID] {
+		if leader != nil && leader.isCandidate() && p.isTransferWorthwhile(leader, idlest, s.leaderCost()) && !decided[s.Descriptor.ID] {
 			hot = append(hot, s)
 		}
 	}
@@ -65,8 +65,7 @@ func (p *Plan) hotShards(healthy []*Shard, decided map[shard.ID]bool) []*Shard {
 func (p *Plan) loadMove(s *Shard) (source, target *nodeStats) {
 	d := &s.Descriptor
 	leader := p.node(s.Leader)
-	for i := range p.nodes {
-		to := &p.nodes[i]
+	for _, to := range p.moveTargets(s) {
 		if !to.mayLead() || !p.acceptsMove(to, d) || !p.isTransferWorthwhile(leader, to, s.leaderCost()) || target != nil && to.leaderCost >= target.leaderCost {
 			continue
 		}
@@ -76,7 +75,7 @@ func (p *Plan) loadMove(s *Shard) (source, target *nodeStats) {
 		for _, r := range d.Replicas {
 			from := p.node(r.Node)
 			if from == nil || from == leader || from.moves >= p.limits.MovesMax || !p.spaceAllowsMove(from, to, s.replicaCost()) ||
-				!p.keepsSpread(d, from, to) || p.wouldMoveBack(from, to, s.replicaCost()) {
+				!p.keepsSpread(s, from, to) || p.wouldMoveBack(from, to, s.replicaCost()) {
 				continue
 			}
 			if target != to || from.score() > source.score() {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/kiloraft/kiloraft/placement/pins"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
@@ -17,6 +18,7 @@ type largeCluster struct {
 	nodes     []Node
 	shards    []*Shard
 	limits    Limits
+	pins      *pins.Set
 	moves     int // of replicas
 	transfers int // of leadership
 	examined  int // shards, at most in one decision
@@ -56,7 +58,9 @@ func (w *largeCluster) catchUp() {
 	}
 }
 
-func (w *largeCluster) view() View { return View{Nodes: w.nodes, Shards: w.shards, Rebalance: true} }
+func (w *largeCluster) view() View {
+	return View{Nodes: w.nodes, Shards: w.shards, Rebalance: true, Pins: w.pins}
+}
 
 // round carries out the steps of one decision and returns their number.
 func (w *largeCluster) round(t testing.TB) int {

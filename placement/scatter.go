@@ -14,7 +14,7 @@ type ScatterTarget struct {
 	Nodes []shard.NodeID
 }
 
-// Scatter chooses new nodes for shards as if they had no replicas yet: by diversity, then by
+// Scatter chooses new nodes for shards as if they had no replicas yet: by diversity and pins, then by
 // score, then at random. random(n) returns a random number in [0, n). Shards that cannot move now
 // are left out; ScatterRefusal returns the reason. The plan counts the targets as reached, so use
 // it for nothing else afterwards.
@@ -98,6 +98,11 @@ func (p *Plan) scatterShard(s *Shard, random func(n int) int) (nodes []shard.Nod
 			leader = i
 		}
 	}
+	if pin := p.pinOf(s); pin != nil && pin.leader != nil && !pin.leader.slow {
+		if i := slices.IndexFunc(chosen, func(r shard.Replica) bool { return r.Node == pin.leader.id }); i >= 0 {
+			leader = i
+		}
+	}
 	chosen[0], chosen[leader] = chosen[leader], chosen[0]
 	p.addLeaders(chosen[0].Node, s.leaderCost(), 1)
 	for _, r := range chosen {
@@ -117,7 +122,7 @@ func (p *Plan) scatterNode(s *Shard, chosen []shard.Replica, start int) (best *n
 		if !n.isCandidate() || !member && p.isFull(n, s.replicaCost()) || slices.ContainsFunc(chosen, func(r shard.Replica) bool { return r.Node == n.id }) {
 			continue
 		}
-		distance := p.distanceFrom(n, chosen, 0)
+		distance := p.fit(s, n, chosen)
 		if best == nil || p.isBetterTarget(n, best, distance-bestDistance) {
 			best, bestDistance = n, distance
 		}

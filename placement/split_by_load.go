@@ -68,6 +68,9 @@ func (p *Plan) loadSplit(s *Shard) (child *Relocation, whyNot string) {
 	case !cpu.Bottleneck() && cpu.IdlestWorker <= targetWorkerMax:
 		return nil, ""
 	}
+	if p.pinnedLeader(s) != nil {
+		return nil, "it would not help, because its pin keeps the leaders of both halves on one node"
+	}
 	if child = p.childTarget(s, share*cpu.Used/2); child == nil {
 		return nil, fmt.Sprintf("node %d is busy, but no other node has enough idle CPU for half of the shard; start another node", n.id)
 	}
@@ -138,7 +141,7 @@ func (p *Plan) childMove(s *Shard, target *nodeStats) *Relocation {
 	var source *nodeStats
 	for _, r := range d.Replicas {
 		n := p.node(r.Node)
-		if n == nil || n.id == s.Leader || n.moves >= p.limits.MovesMax || !p.spaceAllowsMove(n, target, s.replicaCost()) || p.diversityGain(d, n, target) < 0 {
+		if n == nil || n.id == s.Leader || n.moves >= p.limits.MovesMax || !p.spaceAllowsMove(n, target, s.replicaCost()) || p.moveGain(s, n, target) < 0 {
 			continue
 		}
 		if source == nil || n.score() > source.score() {

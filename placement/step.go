@@ -39,8 +39,8 @@ type Step struct {
 	// learners.
 	Promoted, Demoted []shard.Replica
 
-	// SplitKeys are the full keys at which children begin, in order. SplitReason is "size", "load" or
-	// SplitInitially.
+	// SplitKeys are the full keys at which children begin, in order. SplitReason is one of the
+	// reasons in split.go.
 	SplitKeys   [][]byte
 	SplitReason string
 

@@ -20,18 +20,23 @@ const noTier = math.MaxInt
 // possible. The widest is 0, so less is better.
 func (p *Plan) survivedTier(hosts []*nodeStats, voters int) int {
 	for tier, areas := range p.localities.areas {
-		counts, placed := make([]int, len(areas)), 0
-		for _, n := range hosts {
-			if area := areas[n.locality]; counts[area] < minority(voters) {
-				counts[area]++
-				placed++
-			}
-		}
-		if placed >= voters {
+		if placeable(hosts, areas, minority(voters)) >= voters {
 			return tier
 		}
 	}
 	return noTier
+}
+
+// placeable returns how many voters hosts can have, with at most a number in each area of a tier.
+func placeable(hosts []*nodeStats, areas []int, most int) (placed int) {
+	counts := make([]int, len(areas))
+	for _, n := range hosts {
+		if area := areas[n.locality]; counts[area] < most {
+			counts[area]++
+			placed++
+		}
+	}
+	return placed
 }
 
 // minority returns how many of some voters may be lost.

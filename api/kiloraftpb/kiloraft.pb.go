@@ -8540,6 +8540,7 @@ type PlacementReport struct {
 	InitialShards    uint64                 `protobuf:"varint,11,opt,name=initial_shards,json=initialShards,proto3" json:"initial_shards,omitempty"` // that a new cluster was asked for, while it has fewer; else 0
 	Home             []uint64               `protobuf:"varint,12,rep,packed,name=home,proto3" json:"home,omitempty"`                                 // as in StatusResponse
 	GatheredOn       uint64                 `protobuf:"varint,13,opt,name=gathered_on,json=gatheredOn,proto3" json:"gathered_on,omitempty"`          // as in StatusResponse
+	Pins             []*PinInfo             `protobuf:"bytes,14,rep,name=pins,proto3" json:"pins,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -8663,6 +8664,13 @@ func (x *PlacementReport) GetGatheredOn() uint64 {
 		return x.GatheredOn
 	}
 	return 0
+}
+
+func (x *PlacementReport) GetPins() []*PinInfo {
+	if x != nil {
+		return x.Pins
+	}
+	return nil
 }
 
 type PlacementNode struct {
@@ -9553,6 +9561,7 @@ type ExplainPlacementResponse struct {
 	Lines         []string               `protobuf:"bytes,1,rep,name=lines,proto3" json:"lines,omitempty"`
 	Running       bool                   `protobuf:"varint,2,opt,name=running,proto3" json:"running,omitempty"` // placement runs; false: the meta shard has no leader, or a new one
 	Shards        []*PlacementNote       `protobuf:"bytes,3,rep,name=shards,proto3" json:"shards,omitempty"`    // that need a change; for the whole cluster only
+	Pins          []*PinInfo             `protobuf:"bytes,4,rep,name=pins,proto3" json:"pins,omitempty"`        // for the whole cluster only
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9608,6 +9617,471 @@ func (x *ExplainPlacementResponse) GetShards() []*PlacementNote {
 	return nil
 }
 
+func (x *ExplainPlacementResponse) GetPins() []*PinInfo {
+	if x != nil {
+		return x.Pins
+	}
+	return nil
+}
+
+// Pin keeps the shards of a prefix on some nodes. It has either nodes or a locality. Pins are of cluster version 15.
+type Pin struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Prefix        []byte                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	Nodes         []uint64               `protobuf:"varint,2,rep,packed,name=nodes,proto3" json:"nodes,omitempty"`
+	Locality      string                 `protobuf:"bytes,3,opt,name=locality,proto3" json:"locality,omitempty"`
+	Leader        uint64                 `protobuf:"varint,4,opt,name=leader,proto3" json:"leader,omitempty"` // 0: any
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Pin) Reset() {
+	*x = Pin{}
+	mi := &file_api_kiloraft_proto_msgTypes[122]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Pin) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Pin) ProtoMessage() {}
+
+func (x *Pin) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[122]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Pin.ProtoReflect.Descriptor instead.
+func (*Pin) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{122}
+}
+
+func (x *Pin) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
+func (x *Pin) GetNodes() []uint64 {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+func (x *Pin) GetLocality() string {
+	if x != nil {
+		return x.Locality
+	}
+	return ""
+}
+
+func (x *Pin) GetLeader() uint64 {
+	if x != nil {
+		return x.Leader
+	}
+	return 0
+}
+
+type PinInfo struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Pin           *Pin                   `protobuf:"bytes,1,opt,name=pin,proto3" json:"pin,omitempty"`
+	Known         bool                   `protobuf:"varint,2,opt,name=known,proto3" json:"known,omitempty"`                                // placement has reported the fields below
+	Nodes         []uint64               `protobuf:"varint,3,rep,packed,name=nodes,proto3" json:"nodes,omitempty"`                         // that the pin names, or that are in its locality
+	Shards        uint64                 `protobuf:"varint,4,opt,name=shards,proto3" json:"shards,omitempty"`                              // with keys for which it is the longest prefix
+	UnmetShards   uint64                 `protobuf:"varint,5,opt,name=unmet_shards,json=unmetShards,proto3" json:"unmet_shards,omitempty"` // those of them that are not where it says
+	Obstacle      string                 `protobuf:"bytes,6,opt,name=obstacle,proto3" json:"obstacle,omitempty"`                           // what keeps one of these from getting there; empty: they are on their way
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PinInfo) Reset() {
+	*x = PinInfo{}
+	mi := &file_api_kiloraft_proto_msgTypes[123]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PinInfo) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PinInfo) ProtoMessage() {}
+
+func (x *PinInfo) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[123]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PinInfo.ProtoReflect.Descriptor instead.
+func (*PinInfo) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{123}
+}
+
+func (x *PinInfo) GetPin() *Pin {
+	if x != nil {
+		return x.Pin
+	}
+	return nil
+}
+
+func (x *PinInfo) GetKnown() bool {
+	if x != nil {
+		return x.Known
+	}
+	return false
+}
+
+func (x *PinInfo) GetNodes() []uint64 {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+func (x *PinInfo) GetShards() uint64 {
+	if x != nil {
+		return x.Shards
+	}
+	return 0
+}
+
+func (x *PinInfo) GetUnmetShards() uint64 {
+	if x != nil {
+		return x.UnmetShards
+	}
+	return 0
+}
+
+func (x *PinInfo) GetObstacle() string {
+	if x != nil {
+		return x.Obstacle
+	}
+	return ""
+}
+
+type ListPinsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	WithoutStatus bool                   `protobuf:"varint,1,opt,name=without_status,json=withoutStatus,proto3" json:"without_status,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListPinsRequest) Reset() {
+	*x = ListPinsRequest{}
+	mi := &file_api_kiloraft_proto_msgTypes[124]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListPinsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListPinsRequest) ProtoMessage() {}
+
+func (x *ListPinsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[124]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListPinsRequest.ProtoReflect.Descriptor instead.
+func (*ListPinsRequest) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{124}
+}
+
+func (x *ListPinsRequest) GetWithoutStatus() bool {
+	if x != nil {
+		return x.WithoutStatus
+	}
+	return false
+}
+
+type ListPinsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Pins          []*PinInfo             `protobuf:"bytes,1,rep,name=pins,proto3" json:"pins,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListPinsResponse) Reset() {
+	*x = ListPinsResponse{}
+	mi := &file_api_kiloraft_proto_msgTypes[125]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListPinsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListPinsResponse) ProtoMessage() {}
+
+func (x *ListPinsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[125]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListPinsResponse.ProtoReflect.Descriptor instead.
+func (*ListPinsResponse) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{125}
+}
+
+func (x *ListPinsResponse) GetPins() []*PinInfo {
+	if x != nil {
+		return x.Pins
+	}
+	return nil
+}
+
+type SetPinRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Pin           *Pin                   `protobuf:"bytes,1,opt,name=pin,proto3" json:"pin,omitempty"`
+	DryRun        bool                   `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetPinRequest) Reset() {
+	*x = SetPinRequest{}
+	mi := &file_api_kiloraft_proto_msgTypes[126]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetPinRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetPinRequest) ProtoMessage() {}
+
+func (x *SetPinRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[126]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetPinRequest.ProtoReflect.Descriptor instead.
+func (*SetPinRequest) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{126}
+}
+
+func (x *SetPinRequest) GetPin() *Pin {
+	if x != nil {
+		return x.Pin
+	}
+	return nil
+}
+
+func (x *SetPinRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+type SetPinResponse struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Previous *Pin                   `protobuf:"bytes,1,opt,name=previous,proto3" json:"previous,omitempty"` // absent: there was none
+	// For a dry run. A shard that has yet to be split counts with its whole size.
+	Forecast      *Forecast `protobuf:"bytes,2,opt,name=forecast,proto3" json:"forecast,omitempty"`
+	Boundaries    [][]byte  `protobuf:"bytes,3,rep,name=boundaries,proto3" json:"boundaries,omitempty"` // user keys at which shards would be split
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetPinResponse) Reset() {
+	*x = SetPinResponse{}
+	mi := &file_api_kiloraft_proto_msgTypes[127]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetPinResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetPinResponse) ProtoMessage() {}
+
+func (x *SetPinResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[127]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetPinResponse.ProtoReflect.Descriptor instead.
+func (*SetPinResponse) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{127}
+}
+
+func (x *SetPinResponse) GetPrevious() *Pin {
+	if x != nil {
+		return x.Previous
+	}
+	return nil
+}
+
+func (x *SetPinResponse) GetForecast() *Forecast {
+	if x != nil {
+		return x.Forecast
+	}
+	return nil
+}
+
+func (x *SetPinResponse) GetBoundaries() [][]byte {
+	if x != nil {
+		return x.Boundaries
+	}
+	return nil
+}
+
+type RemovePinRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Prefix        []byte                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	DryRun        bool                   `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemovePinRequest) Reset() {
+	*x = RemovePinRequest{}
+	mi := &file_api_kiloraft_proto_msgTypes[128]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemovePinRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemovePinRequest) ProtoMessage() {}
+
+func (x *RemovePinRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[128]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemovePinRequest.ProtoReflect.Descriptor instead.
+func (*RemovePinRequest) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{128}
+}
+
+func (x *RemovePinRequest) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
+func (x *RemovePinRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+type RemovePinResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Removed       *Pin                   `protobuf:"bytes,1,opt,name=removed,proto3" json:"removed,omitempty"`     // absent: there was none
+	Enclosing     *Pin                   `protobuf:"bytes,2,opt,name=enclosing,proto3" json:"enclosing,omitempty"` // the pin of a shorter prefix, which applies from now on; absent: none
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemovePinResponse) Reset() {
+	*x = RemovePinResponse{}
+	mi := &file_api_kiloraft_proto_msgTypes[129]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemovePinResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemovePinResponse) ProtoMessage() {}
+
+func (x *RemovePinResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[129]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemovePinResponse.ProtoReflect.Descriptor instead.
+func (*RemovePinResponse) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{129}
+}
+
+func (x *RemovePinResponse) GetRemoved() *Pin {
+	if x != nil {
+		return x.Removed
+	}
+	return nil
+}
+
+func (x *RemovePinResponse) GetEnclosing() *Pin {
+	if x != nil {
+		return x.Enclosing
+	}
+	return nil
+}
+
 type ChangeMembershipRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Shard         uint64                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
@@ -9618,7 +10092,7 @@ type ChangeMembershipRequest struct {
 
 func (x *ChangeMembershipRequest) Reset() {
 	*x = ChangeMembershipRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[122]
+	mi := &file_api_kiloraft_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9630,7 +10104,7 @@ func (x *ChangeMembershipRequest) String() string {
 func (*ChangeMembershipRequest) ProtoMessage() {}
 
 func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[122]
+	mi := &file_api_kiloraft_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9643,7 +10117,7 @@ func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{122}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *ChangeMembershipRequest) GetShard() uint64 {
@@ -9669,7 +10143,7 @@ type ChangeMembershipResponse struct {
 
 func (x *ChangeMembershipResponse) Reset() {
 	*x = ChangeMembershipResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[123]
+	mi := &file_api_kiloraft_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9681,7 +10155,7 @@ func (x *ChangeMembershipResponse) String() string {
 func (*ChangeMembershipResponse) ProtoMessage() {}
 
 func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[123]
+	mi := &file_api_kiloraft_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9694,7 +10168,7 @@ func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipResponse.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{123}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *ChangeMembershipResponse) GetDescriptor_() *Descriptor {
@@ -9717,7 +10191,7 @@ type SplitShardRequest struct {
 
 func (x *SplitShardRequest) Reset() {
 	*x = SplitShardRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[124]
+	mi := &file_api_kiloraft_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9729,7 +10203,7 @@ func (x *SplitShardRequest) String() string {
 func (*SplitShardRequest) ProtoMessage() {}
 
 func (x *SplitShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[124]
+	mi := &file_api_kiloraft_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9742,7 +10216,7 @@ func (x *SplitShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitShardRequest.ProtoReflect.Descriptor instead.
 func (*SplitShardRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{124}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *SplitShardRequest) GetShard() uint64 {
@@ -9782,7 +10256,7 @@ type SplitShardResponse struct {
 
 func (x *SplitShardResponse) Reset() {
 	*x = SplitShardResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[125]
+	mi := &file_api_kiloraft_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9794,7 +10268,7 @@ func (x *SplitShardResponse) String() string {
 func (*SplitShardResponse) ProtoMessage() {}
 
 func (x *SplitShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[125]
+	mi := &file_api_kiloraft_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9807,7 +10281,7 @@ func (x *SplitShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitShardResponse.ProtoReflect.Descriptor instead.
 func (*SplitShardResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{125}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *SplitShardResponse) GetSplits() []*ShardSplit {
@@ -9829,7 +10303,7 @@ type ShardSplit struct {
 
 func (x *ShardSplit) Reset() {
 	*x = ShardSplit{}
-	mi := &file_api_kiloraft_proto_msgTypes[126]
+	mi := &file_api_kiloraft_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9841,7 +10315,7 @@ func (x *ShardSplit) String() string {
 func (*ShardSplit) ProtoMessage() {}
 
 func (x *ShardSplit) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[126]
+	mi := &file_api_kiloraft_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9854,7 +10328,7 @@ func (x *ShardSplit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardSplit.ProtoReflect.Descriptor instead.
 func (*ShardSplit) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{126}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *ShardSplit) GetKey() []byte {
@@ -9891,7 +10365,7 @@ type PlanSplitRequest struct {
 
 func (x *PlanSplitRequest) Reset() {
 	*x = PlanSplitRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[127]
+	mi := &file_api_kiloraft_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9903,7 +10377,7 @@ func (x *PlanSplitRequest) String() string {
 func (*PlanSplitRequest) ProtoMessage() {}
 
 func (x *PlanSplitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[127]
+	mi := &file_api_kiloraft_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9916,7 +10390,7 @@ func (x *PlanSplitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanSplitRequest.ProtoReflect.Descriptor instead.
 func (*PlanSplitRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{127}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *PlanSplitRequest) GetPrefix() []byte {
@@ -9958,7 +10432,7 @@ type PlanSplitResponse struct {
 
 func (x *PlanSplitResponse) Reset() {
 	*x = PlanSplitResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[128]
+	mi := &file_api_kiloraft_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9970,7 +10444,7 @@ func (x *PlanSplitResponse) String() string {
 func (*PlanSplitResponse) ProtoMessage() {}
 
 func (x *PlanSplitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[128]
+	mi := &file_api_kiloraft_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9983,7 +10457,7 @@ func (x *PlanSplitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanSplitResponse.ProtoReflect.Descriptor instead.
 func (*PlanSplitResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{128}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *PlanSplitResponse) GetParts() []*SplitPart {
@@ -10018,7 +10492,7 @@ type SplitPart struct {
 
 func (x *SplitPart) Reset() {
 	*x = SplitPart{}
-	mi := &file_api_kiloraft_proto_msgTypes[129]
+	mi := &file_api_kiloraft_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10030,7 +10504,7 @@ func (x *SplitPart) String() string {
 func (*SplitPart) ProtoMessage() {}
 
 func (x *SplitPart) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[129]
+	mi := &file_api_kiloraft_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10043,7 +10517,7 @@ func (x *SplitPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitPart.ProtoReflect.Descriptor instead.
 func (*SplitPart) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{129}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *SplitPart) GetStart() []byte {
@@ -10078,7 +10552,7 @@ type PrefixRequest struct {
 
 func (x *PrefixRequest) Reset() {
 	*x = PrefixRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[130]
+	mi := &file_api_kiloraft_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10090,7 +10564,7 @@ func (x *PrefixRequest) String() string {
 func (*PrefixRequest) ProtoMessage() {}
 
 func (x *PrefixRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[130]
+	mi := &file_api_kiloraft_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10103,7 +10577,7 @@ func (x *PrefixRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrefixRequest.ProtoReflect.Descriptor instead.
 func (*PrefixRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{130}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *PrefixRequest) GetPrefix() []byte {
@@ -10132,7 +10606,7 @@ type MergePrefixResponse struct {
 
 func (x *MergePrefixResponse) Reset() {
 	*x = MergePrefixResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[131]
+	mi := &file_api_kiloraft_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10144,7 +10618,7 @@ func (x *MergePrefixResponse) String() string {
 func (*MergePrefixResponse) ProtoMessage() {}
 
 func (x *MergePrefixResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[131]
+	mi := &file_api_kiloraft_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10157,7 +10631,7 @@ func (x *MergePrefixResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergePrefixResponse.ProtoReflect.Descriptor instead.
 func (*MergePrefixResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{131}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *MergePrefixResponse) GetOperations() []*Operation {
@@ -10199,7 +10673,7 @@ type StayingBorder struct {
 
 func (x *StayingBorder) Reset() {
 	*x = StayingBorder{}
-	mi := &file_api_kiloraft_proto_msgTypes[132]
+	mi := &file_api_kiloraft_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10211,7 +10685,7 @@ func (x *StayingBorder) String() string {
 func (*StayingBorder) ProtoMessage() {}
 
 func (x *StayingBorder) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[132]
+	mi := &file_api_kiloraft_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10224,7 +10698,7 @@ func (x *StayingBorder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StayingBorder.ProtoReflect.Descriptor instead.
 func (*StayingBorder) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{132}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *StayingBorder) GetKey() []byte {
@@ -10258,7 +10732,7 @@ type MergeShardsRequest struct {
 
 func (x *MergeShardsRequest) Reset() {
 	*x = MergeShardsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[133]
+	mi := &file_api_kiloraft_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10270,7 +10744,7 @@ func (x *MergeShardsRequest) String() string {
 func (*MergeShardsRequest) ProtoMessage() {}
 
 func (x *MergeShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[133]
+	mi := &file_api_kiloraft_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10283,7 +10757,7 @@ func (x *MergeShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeShardsRequest.ProtoReflect.Descriptor instead.
 func (*MergeShardsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{133}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *MergeShardsRequest) GetKey() []byte {
@@ -10313,7 +10787,7 @@ type MergeShardsResponse struct {
 
 func (x *MergeShardsResponse) Reset() {
 	*x = MergeShardsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[134]
+	mi := &file_api_kiloraft_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10325,7 +10799,7 @@ func (x *MergeShardsResponse) String() string {
 func (*MergeShardsResponse) ProtoMessage() {}
 
 func (x *MergeShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[134]
+	mi := &file_api_kiloraft_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10338,7 +10812,7 @@ func (x *MergeShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeShardsResponse.ProtoReflect.Descriptor instead.
 func (*MergeShardsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{134}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *MergeShardsResponse) GetOperation() *Operation {
@@ -10387,7 +10861,7 @@ type UnsplitShardsRequest struct {
 
 func (x *UnsplitShardsRequest) Reset() {
 	*x = UnsplitShardsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[135]
+	mi := &file_api_kiloraft_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10399,7 +10873,7 @@ func (x *UnsplitShardsRequest) String() string {
 func (*UnsplitShardsRequest) ProtoMessage() {}
 
 func (x *UnsplitShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[135]
+	mi := &file_api_kiloraft_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10412,7 +10886,7 @@ func (x *UnsplitShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsplitShardsRequest.ProtoReflect.Descriptor instead.
 func (*UnsplitShardsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{135}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *UnsplitShardsRequest) GetKeys() [][]byte {
@@ -10445,7 +10919,7 @@ type UnsplitShardsResponse struct {
 
 func (x *UnsplitShardsResponse) Reset() {
 	*x = UnsplitShardsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[136]
+	mi := &file_api_kiloraft_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10457,7 +10931,7 @@ func (x *UnsplitShardsResponse) String() string {
 func (*UnsplitShardsResponse) ProtoMessage() {}
 
 func (x *UnsplitShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[136]
+	mi := &file_api_kiloraft_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10470,7 +10944,7 @@ func (x *UnsplitShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsplitShardsResponse.ProtoReflect.Descriptor instead.
 func (*UnsplitShardsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{136}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *UnsplitShardsResponse) GetBorders() []*Border {
@@ -10491,7 +10965,7 @@ type Border struct {
 
 func (x *Border) Reset() {
 	*x = Border{}
-	mi := &file_api_kiloraft_proto_msgTypes[137]
+	mi := &file_api_kiloraft_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10503,7 +10977,7 @@ func (x *Border) String() string {
 func (*Border) ProtoMessage() {}
 
 func (x *Border) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[137]
+	mi := &file_api_kiloraft_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10516,7 +10990,7 @@ func (x *Border) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Border.ProtoReflect.Descriptor instead.
 func (*Border) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{137}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *Border) GetKey() []byte {
@@ -10554,7 +11028,7 @@ type PeerSplitShardRequest struct {
 
 func (x *PeerSplitShardRequest) Reset() {
 	*x = PeerSplitShardRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[138]
+	mi := &file_api_kiloraft_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10566,7 +11040,7 @@ func (x *PeerSplitShardRequest) String() string {
 func (*PeerSplitShardRequest) ProtoMessage() {}
 
 func (x *PeerSplitShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[138]
+	mi := &file_api_kiloraft_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10579,7 +11053,7 @@ func (x *PeerSplitShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerSplitShardRequest.ProtoReflect.Descriptor instead.
 func (*PeerSplitShardRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{138}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *PeerSplitShardRequest) GetShard() uint64 {
@@ -10627,7 +11101,7 @@ type PeerSplitShardResponse struct {
 
 func (x *PeerSplitShardResponse) Reset() {
 	*x = PeerSplitShardResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[139]
+	mi := &file_api_kiloraft_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10639,7 +11113,7 @@ func (x *PeerSplitShardResponse) String() string {
 func (*PeerSplitShardResponse) ProtoMessage() {}
 
 func (x *PeerSplitShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[139]
+	mi := &file_api_kiloraft_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10652,7 +11126,7 @@ func (x *PeerSplitShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerSplitShardResponse.ProtoReflect.Descriptor instead.
 func (*PeerSplitShardResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{139}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *PeerSplitShardResponse) GetParent() *Descriptor {
@@ -10679,7 +11153,7 @@ type TransferShardRequest struct {
 
 func (x *TransferShardRequest) Reset() {
 	*x = TransferShardRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[140]
+	mi := &file_api_kiloraft_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10691,7 +11165,7 @@ func (x *TransferShardRequest) String() string {
 func (*TransferShardRequest) ProtoMessage() {}
 
 func (x *TransferShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[140]
+	mi := &file_api_kiloraft_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10704,7 +11178,7 @@ func (x *TransferShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferShardRequest.ProtoReflect.Descriptor instead.
 func (*TransferShardRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{140}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *TransferShardRequest) GetShard() uint64 {
@@ -10729,7 +11203,7 @@ type TransferShardResponse struct {
 
 func (x *TransferShardResponse) Reset() {
 	*x = TransferShardResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[141]
+	mi := &file_api_kiloraft_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10741,7 +11215,7 @@ func (x *TransferShardResponse) String() string {
 func (*TransferShardResponse) ProtoMessage() {}
 
 func (x *TransferShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[141]
+	mi := &file_api_kiloraft_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10754,7 +11228,7 @@ func (x *TransferShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferShardResponse.ProtoReflect.Descriptor instead.
 func (*TransferShardResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{141}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{149}
 }
 
 type ExportPolicyRequest struct {
@@ -10765,7 +11239,7 @@ type ExportPolicyRequest struct {
 
 func (x *ExportPolicyRequest) Reset() {
 	*x = ExportPolicyRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[142]
+	mi := &file_api_kiloraft_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10777,7 +11251,7 @@ func (x *ExportPolicyRequest) String() string {
 func (*ExportPolicyRequest) ProtoMessage() {}
 
 func (x *ExportPolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[142]
+	mi := &file_api_kiloraft_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10790,7 +11264,7 @@ func (x *ExportPolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportPolicyRequest.ProtoReflect.Descriptor instead.
 func (*ExportPolicyRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{142}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{150}
 }
 
 type ExportPolicyResponse struct {
@@ -10802,7 +11276,7 @@ type ExportPolicyResponse struct {
 
 func (x *ExportPolicyResponse) Reset() {
 	*x = ExportPolicyResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[143]
+	mi := &file_api_kiloraft_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10814,7 +11288,7 @@ func (x *ExportPolicyResponse) String() string {
 func (*ExportPolicyResponse) ProtoMessage() {}
 
 func (x *ExportPolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[143]
+	mi := &file_api_kiloraft_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10827,7 +11301,7 @@ func (x *ExportPolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportPolicyResponse.ProtoReflect.Descriptor instead.
 func (*ExportPolicyResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{143}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *ExportPolicyResponse) GetPolicy() []byte {
@@ -10847,7 +11321,7 @@ type ImportPolicyRequest struct {
 
 func (x *ImportPolicyRequest) Reset() {
 	*x = ImportPolicyRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[144]
+	mi := &file_api_kiloraft_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10859,7 +11333,7 @@ func (x *ImportPolicyRequest) String() string {
 func (*ImportPolicyRequest) ProtoMessage() {}
 
 func (x *ImportPolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[144]
+	mi := &file_api_kiloraft_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10872,7 +11346,7 @@ func (x *ImportPolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportPolicyRequest.ProtoReflect.Descriptor instead.
 func (*ImportPolicyRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{144}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *ImportPolicyRequest) GetRestoreId() uint64 {
@@ -10897,7 +11371,7 @@ type ImportPolicyResponse struct {
 
 func (x *ImportPolicyResponse) Reset() {
 	*x = ImportPolicyResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[145]
+	mi := &file_api_kiloraft_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10909,7 +11383,7 @@ func (x *ImportPolicyResponse) String() string {
 func (*ImportPolicyResponse) ProtoMessage() {}
 
 func (x *ImportPolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[145]
+	mi := &file_api_kiloraft_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10922,7 +11396,7 @@ func (x *ImportPolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportPolicyResponse.ProtoReflect.Descriptor instead.
 func (*ImportPolicyResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{145}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{153}
 }
 
 // GrantedLease is a lease as it was granted.
@@ -10937,7 +11411,7 @@ type GrantedLease struct {
 
 func (x *GrantedLease) Reset() {
 	*x = GrantedLease{}
-	mi := &file_api_kiloraft_proto_msgTypes[146]
+	mi := &file_api_kiloraft_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10949,7 +11423,7 @@ func (x *GrantedLease) String() string {
 func (*GrantedLease) ProtoMessage() {}
 
 func (x *GrantedLease) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[146]
+	mi := &file_api_kiloraft_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10962,7 +11436,7 @@ func (x *GrantedLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantedLease.ProtoReflect.Descriptor instead.
 func (*GrantedLease) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{146}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *GrantedLease) GetId() uint64 {
@@ -10996,7 +11470,7 @@ type ExportLeasesRequest struct {
 
 func (x *ExportLeasesRequest) Reset() {
 	*x = ExportLeasesRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[147]
+	mi := &file_api_kiloraft_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11008,7 +11482,7 @@ func (x *ExportLeasesRequest) String() string {
 func (*ExportLeasesRequest) ProtoMessage() {}
 
 func (x *ExportLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[147]
+	mi := &file_api_kiloraft_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11021,7 +11495,7 @@ func (x *ExportLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportLeasesRequest.ProtoReflect.Descriptor instead.
 func (*ExportLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{147}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *ExportLeasesRequest) GetFirstId() uint64 {
@@ -11048,7 +11522,7 @@ type ExportLeasesResponse struct {
 
 func (x *ExportLeasesResponse) Reset() {
 	*x = ExportLeasesResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[148]
+	mi := &file_api_kiloraft_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11060,7 +11534,7 @@ func (x *ExportLeasesResponse) String() string {
 func (*ExportLeasesResponse) ProtoMessage() {}
 
 func (x *ExportLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[148]
+	mi := &file_api_kiloraft_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11073,7 +11547,7 @@ func (x *ExportLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportLeasesResponse.ProtoReflect.Descriptor instead.
 func (*ExportLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{148}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *ExportLeasesResponse) GetLeases() []*GrantedLease {
@@ -11100,7 +11574,7 @@ type ImportLeasesRequest struct {
 
 func (x *ImportLeasesRequest) Reset() {
 	*x = ImportLeasesRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[149]
+	mi := &file_api_kiloraft_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11112,7 +11586,7 @@ func (x *ImportLeasesRequest) String() string {
 func (*ImportLeasesRequest) ProtoMessage() {}
 
 func (x *ImportLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[149]
+	mi := &file_api_kiloraft_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11125,7 +11599,7 @@ func (x *ImportLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportLeasesRequest.ProtoReflect.Descriptor instead.
 func (*ImportLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{149}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *ImportLeasesRequest) GetRestoreId() uint64 {
@@ -11150,7 +11624,7 @@ type ImportLeasesResponse struct {
 
 func (x *ImportLeasesResponse) Reset() {
 	*x = ImportLeasesResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[150]
+	mi := &file_api_kiloraft_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11162,7 +11636,7 @@ func (x *ImportLeasesResponse) String() string {
 func (*ImportLeasesResponse) ProtoMessage() {}
 
 func (x *ImportLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[150]
+	mi := &file_api_kiloraft_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11175,7 +11649,7 @@ func (x *ImportLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportLeasesResponse.ProtoReflect.Descriptor instead.
 func (*ImportLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{150}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{158}
 }
 
 // Backup is what the process that runs the continuous backup records in the cluster. Texts are cut to 1 KiB.
@@ -11200,7 +11674,7 @@ type Backup struct {
 
 func (x *Backup) Reset() {
 	*x = Backup{}
-	mi := &file_api_kiloraft_proto_msgTypes[151]
+	mi := &file_api_kiloraft_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11212,7 +11686,7 @@ func (x *Backup) String() string {
 func (*Backup) ProtoMessage() {}
 
 func (x *Backup) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[151]
+	mi := &file_api_kiloraft_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11225,7 +11699,7 @@ func (x *Backup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backup.ProtoReflect.Descriptor instead.
 func (*Backup) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{151}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *Backup) GetOwner() string {
@@ -11323,7 +11797,7 @@ type FullCopy struct {
 
 func (x *FullCopy) Reset() {
 	*x = FullCopy{}
-	mi := &file_api_kiloraft_proto_msgTypes[152]
+	mi := &file_api_kiloraft_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11335,7 +11809,7 @@ func (x *FullCopy) String() string {
 func (*FullCopy) ProtoMessage() {}
 
 func (x *FullCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[152]
+	mi := &file_api_kiloraft_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11348,7 +11822,7 @@ func (x *FullCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FullCopy.ProtoReflect.Descriptor instead.
 func (*FullCopy) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{152}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *FullCopy) GetBytesDone() uint64 {
@@ -11376,7 +11850,7 @@ type BackupVersion struct {
 
 func (x *BackupVersion) Reset() {
 	*x = BackupVersion{}
-	mi := &file_api_kiloraft_proto_msgTypes[153]
+	mi := &file_api_kiloraft_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11388,7 +11862,7 @@ func (x *BackupVersion) String() string {
 func (*BackupVersion) ProtoMessage() {}
 
 func (x *BackupVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[153]
+	mi := &file_api_kiloraft_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11401,7 +11875,7 @@ func (x *BackupVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupVersion.ProtoReflect.Descriptor instead.
 func (*BackupVersion) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{153}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *BackupVersion) GetCounter() uint64 {
@@ -11426,7 +11900,7 @@ type GetBackupRequest struct {
 
 func (x *GetBackupRequest) Reset() {
 	*x = GetBackupRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[154]
+	mi := &file_api_kiloraft_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11438,7 +11912,7 @@ func (x *GetBackupRequest) String() string {
 func (*GetBackupRequest) ProtoMessage() {}
 
 func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[154]
+	mi := &file_api_kiloraft_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11451,7 +11925,7 @@ func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupRequest.ProtoReflect.Descriptor instead.
 func (*GetBackupRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{154}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{162}
 }
 
 type GetBackupResponse struct {
@@ -11464,7 +11938,7 @@ type GetBackupResponse struct {
 
 func (x *GetBackupResponse) Reset() {
 	*x = GetBackupResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[155]
+	mi := &file_api_kiloraft_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11476,7 +11950,7 @@ func (x *GetBackupResponse) String() string {
 func (*GetBackupResponse) ProtoMessage() {}
 
 func (x *GetBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[155]
+	mi := &file_api_kiloraft_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11489,7 +11963,7 @@ func (x *GetBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupResponse.ProtoReflect.Descriptor instead.
 func (*GetBackupResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{155}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *GetBackupResponse) GetBackup() *Backup {
@@ -11516,7 +11990,7 @@ type UpdateBackupRequest struct {
 
 func (x *UpdateBackupRequest) Reset() {
 	*x = UpdateBackupRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[156]
+	mi := &file_api_kiloraft_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11528,7 +12002,7 @@ func (x *UpdateBackupRequest) String() string {
 func (*UpdateBackupRequest) ProtoMessage() {}
 
 func (x *UpdateBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[156]
+	mi := &file_api_kiloraft_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11541,7 +12015,7 @@ func (x *UpdateBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateBackupRequest.ProtoReflect.Descriptor instead.
 func (*UpdateBackupRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{156}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *UpdateBackupRequest) GetExpected() *BackupVersion {
@@ -11569,7 +12043,7 @@ type UpdateBackupResponse struct {
 
 func (x *UpdateBackupResponse) Reset() {
 	*x = UpdateBackupResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[157]
+	mi := &file_api_kiloraft_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11581,7 +12055,7 @@ func (x *UpdateBackupResponse) String() string {
 func (*UpdateBackupResponse) ProtoMessage() {}
 
 func (x *UpdateBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[157]
+	mi := &file_api_kiloraft_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11594,7 +12068,7 @@ func (x *UpdateBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateBackupResponse.ProtoReflect.Descriptor instead.
 func (*UpdateBackupResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{157}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *UpdateBackupResponse) GetUpdated() bool {
@@ -11626,7 +12100,7 @@ type StopBackupRequest struct {
 
 func (x *StopBackupRequest) Reset() {
 	*x = StopBackupRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[158]
+	mi := &file_api_kiloraft_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11638,7 +12112,7 @@ func (x *StopBackupRequest) String() string {
 func (*StopBackupRequest) ProtoMessage() {}
 
 func (x *StopBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[158]
+	mi := &file_api_kiloraft_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11651,7 +12125,7 @@ func (x *StopBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopBackupRequest.ProtoReflect.Descriptor instead.
 func (*StopBackupRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{158}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{166}
 }
 
 type StopBackupResponse struct {
@@ -11663,7 +12137,7 @@ type StopBackupResponse struct {
 
 func (x *StopBackupResponse) Reset() {
 	*x = StopBackupResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[159]
+	mi := &file_api_kiloraft_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11675,7 +12149,7 @@ func (x *StopBackupResponse) String() string {
 func (*StopBackupResponse) ProtoMessage() {}
 
 func (x *StopBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[159]
+	mi := &file_api_kiloraft_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11688,7 +12162,7 @@ func (x *StopBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopBackupResponse.ProtoReflect.Descriptor instead.
 func (*StopBackupResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{159}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *StopBackupResponse) GetStopped() *Backup {
@@ -11716,7 +12190,7 @@ type Restore struct {
 
 func (x *Restore) Reset() {
 	*x = Restore{}
-	mi := &file_api_kiloraft_proto_msgTypes[160]
+	mi := &file_api_kiloraft_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11728,7 +12202,7 @@ func (x *Restore) String() string {
 func (*Restore) ProtoMessage() {}
 
 func (x *Restore) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[160]
+	mi := &file_api_kiloraft_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11741,7 +12215,7 @@ func (x *Restore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restore.ProtoReflect.Descriptor instead.
 func (*Restore) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{160}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *Restore) GetId() uint64 {
@@ -11822,7 +12296,7 @@ type RestoreProgress struct {
 
 func (x *RestoreProgress) Reset() {
 	*x = RestoreProgress{}
-	mi := &file_api_kiloraft_proto_msgTypes[161]
+	mi := &file_api_kiloraft_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11834,7 +12308,7 @@ func (x *RestoreProgress) String() string {
 func (*RestoreProgress) ProtoMessage() {}
 
 func (x *RestoreProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[161]
+	mi := &file_api_kiloraft_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11847,7 +12321,7 @@ func (x *RestoreProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreProgress.ProtoReflect.Descriptor instead.
 func (*RestoreProgress) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{161}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *RestoreProgress) GetStep() string {
@@ -11905,7 +12379,7 @@ type BeginRestoreRequest struct {
 
 func (x *BeginRestoreRequest) Reset() {
 	*x = BeginRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[162]
+	mi := &file_api_kiloraft_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11917,7 +12391,7 @@ func (x *BeginRestoreRequest) String() string {
 func (*BeginRestoreRequest) ProtoMessage() {}
 
 func (x *BeginRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[162]
+	mi := &file_api_kiloraft_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11930,7 +12404,7 @@ func (x *BeginRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginRestoreRequest.ProtoReflect.Descriptor instead.
 func (*BeginRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{162}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *BeginRestoreRequest) GetIdentity() string {
@@ -11978,7 +12452,7 @@ type BeginRestoreResponse struct {
 
 func (x *BeginRestoreResponse) Reset() {
 	*x = BeginRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[163]
+	mi := &file_api_kiloraft_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11990,7 +12464,7 @@ func (x *BeginRestoreResponse) String() string {
 func (*BeginRestoreResponse) ProtoMessage() {}
 
 func (x *BeginRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[163]
+	mi := &file_api_kiloraft_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12003,7 +12477,7 @@ func (x *BeginRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginRestoreResponse.ProtoReflect.Descriptor instead.
 func (*BeginRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{163}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *BeginRestoreResponse) GetRestore() *Restore {
@@ -12028,7 +12502,7 @@ type GetRestoreRequest struct {
 
 func (x *GetRestoreRequest) Reset() {
 	*x = GetRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[164]
+	mi := &file_api_kiloraft_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12040,7 +12514,7 @@ func (x *GetRestoreRequest) String() string {
 func (*GetRestoreRequest) ProtoMessage() {}
 
 func (x *GetRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[164]
+	mi := &file_api_kiloraft_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12053,7 +12527,7 @@ func (x *GetRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRestoreRequest.ProtoReflect.Descriptor instead.
 func (*GetRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{164}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{172}
 }
 
 type GetRestoreResponse struct {
@@ -12065,7 +12539,7 @@ type GetRestoreResponse struct {
 
 func (x *GetRestoreResponse) Reset() {
 	*x = GetRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[165]
+	mi := &file_api_kiloraft_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12077,7 +12551,7 @@ func (x *GetRestoreResponse) String() string {
 func (*GetRestoreResponse) ProtoMessage() {}
 
 func (x *GetRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[165]
+	mi := &file_api_kiloraft_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12090,7 +12564,7 @@ func (x *GetRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRestoreResponse.ProtoReflect.Descriptor instead.
 func (*GetRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{165}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *GetRestoreResponse) GetRestore() *Restore {
@@ -12110,7 +12584,7 @@ type UpdateRestoreRequest struct {
 
 func (x *UpdateRestoreRequest) Reset() {
 	*x = UpdateRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[166]
+	mi := &file_api_kiloraft_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12122,7 +12596,7 @@ func (x *UpdateRestoreRequest) String() string {
 func (*UpdateRestoreRequest) ProtoMessage() {}
 
 func (x *UpdateRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[166]
+	mi := &file_api_kiloraft_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12135,7 +12609,7 @@ func (x *UpdateRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateRestoreRequest.ProtoReflect.Descriptor instead.
 func (*UpdateRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{166}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{174}
 }
 
 func (x *UpdateRestoreRequest) GetId() uint64 {
@@ -12161,7 +12635,7 @@ type UpdateRestoreResponse struct {
 
 func (x *UpdateRestoreResponse) Reset() {
 	*x = UpdateRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[167]
+	mi := &file_api_kiloraft_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12173,7 +12647,7 @@ func (x *UpdateRestoreResponse) String() string {
 func (*UpdateRestoreResponse) ProtoMessage() {}
 
 func (x *UpdateRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[167]
+	mi := &file_api_kiloraft_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12186,7 +12660,7 @@ func (x *UpdateRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateRestoreResponse.ProtoReflect.Descriptor instead.
 func (*UpdateRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{167}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{175}
 }
 
 func (x *UpdateRestoreResponse) GetRestore() *Restore {
@@ -12205,7 +12679,7 @@ type EndRestoreRequest struct {
 
 func (x *EndRestoreRequest) Reset() {
 	*x = EndRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[168]
+	mi := &file_api_kiloraft_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12217,7 +12691,7 @@ func (x *EndRestoreRequest) String() string {
 func (*EndRestoreRequest) ProtoMessage() {}
 
 func (x *EndRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[168]
+	mi := &file_api_kiloraft_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12230,7 +12704,7 @@ func (x *EndRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndRestoreRequest.ProtoReflect.Descriptor instead.
 func (*EndRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{168}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{176}
 }
 
 func (x *EndRestoreRequest) GetId() uint64 {
@@ -12248,7 +12722,7 @@ type EndRestoreResponse struct {
 
 func (x *EndRestoreResponse) Reset() {
 	*x = EndRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[169]
+	mi := &file_api_kiloraft_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12260,7 +12734,7 @@ func (x *EndRestoreResponse) String() string {
 func (*EndRestoreResponse) ProtoMessage() {}
 
 func (x *EndRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[169]
+	mi := &file_api_kiloraft_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12273,7 +12747,7 @@ func (x *EndRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndRestoreResponse.ProtoReflect.Descriptor instead.
 func (*EndRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{169}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{177}
 }
 
 // PrefixRestore is the record of a restore of a prefix into a live cluster. A cluster has at most 16. Texts are cut to 1 KiB.
@@ -12292,7 +12766,7 @@ type PrefixRestore struct {
 
 func (x *PrefixRestore) Reset() {
 	*x = PrefixRestore{}
-	mi := &file_api_kiloraft_proto_msgTypes[170]
+	mi := &file_api_kiloraft_proto_msgTypes[178]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12304,7 +12778,7 @@ func (x *PrefixRestore) String() string {
 func (*PrefixRestore) ProtoMessage() {}
 
 func (x *PrefixRestore) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[170]
+	mi := &file_api_kiloraft_proto_msgTypes[178]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12317,7 +12791,7 @@ func (x *PrefixRestore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrefixRestore.ProtoReflect.Descriptor instead.
 func (*PrefixRestore) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{170}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{178}
 }
 
 func (x *PrefixRestore) GetTarget() []byte {
@@ -12378,7 +12852,7 @@ type PutPrefixRestoreRequest struct {
 
 func (x *PutPrefixRestoreRequest) Reset() {
 	*x = PutPrefixRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[171]
+	mi := &file_api_kiloraft_proto_msgTypes[179]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12390,7 +12864,7 @@ func (x *PutPrefixRestoreRequest) String() string {
 func (*PutPrefixRestoreRequest) ProtoMessage() {}
 
 func (x *PutPrefixRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[171]
+	mi := &file_api_kiloraft_proto_msgTypes[179]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12403,7 +12877,7 @@ func (x *PutPrefixRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutPrefixRestoreRequest.ProtoReflect.Descriptor instead.
 func (*PutPrefixRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{171}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{179}
 }
 
 func (x *PutPrefixRestoreRequest) GetRestore() *PrefixRestore {
@@ -12421,7 +12895,7 @@ type PutPrefixRestoreResponse struct {
 
 func (x *PutPrefixRestoreResponse) Reset() {
 	*x = PutPrefixRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[172]
+	mi := &file_api_kiloraft_proto_msgTypes[180]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12433,7 +12907,7 @@ func (x *PutPrefixRestoreResponse) String() string {
 func (*PutPrefixRestoreResponse) ProtoMessage() {}
 
 func (x *PutPrefixRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[172]
+	mi := &file_api_kiloraft_proto_msgTypes[180]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12446,7 +12920,7 @@ func (x *PutPrefixRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutPrefixRestoreResponse.ProtoReflect.Descriptor instead.
 func (*PutPrefixRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{172}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{180}
 }
 
 type ListPrefixRestoresRequest struct {
@@ -12457,7 +12931,7 @@ type ListPrefixRestoresRequest struct {
 
 func (x *ListPrefixRestoresRequest) Reset() {
 	*x = ListPrefixRestoresRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[173]
+	mi := &file_api_kiloraft_proto_msgTypes[181]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12469,7 +12943,7 @@ func (x *ListPrefixRestoresRequest) String() string {
 func (*ListPrefixRestoresRequest) ProtoMessage() {}
 
 func (x *ListPrefixRestoresRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[173]
+	mi := &file_api_kiloraft_proto_msgTypes[181]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12482,7 +12956,7 @@ func (x *ListPrefixRestoresRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPrefixRestoresRequest.ProtoReflect.Descriptor instead.
 func (*ListPrefixRestoresRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{173}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{181}
 }
 
 type ListPrefixRestoresResponse struct {
@@ -12494,7 +12968,7 @@ type ListPrefixRestoresResponse struct {
 
 func (x *ListPrefixRestoresResponse) Reset() {
 	*x = ListPrefixRestoresResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[174]
+	mi := &file_api_kiloraft_proto_msgTypes[182]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12506,7 +12980,7 @@ func (x *ListPrefixRestoresResponse) String() string {
 func (*ListPrefixRestoresResponse) ProtoMessage() {}
 
 func (x *ListPrefixRestoresResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[174]
+	mi := &file_api_kiloraft_proto_msgTypes[182]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12519,7 +12993,7 @@ func (x *ListPrefixRestoresResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPrefixRestoresResponse.ProtoReflect.Descriptor instead.
 func (*ListPrefixRestoresResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{174}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{182}
 }
 
 func (x *ListPrefixRestoresResponse) GetRestores() []*PrefixRestore {
@@ -12540,7 +13014,7 @@ type RemovePrefixRestoreRequest struct {
 
 func (x *RemovePrefixRestoreRequest) Reset() {
 	*x = RemovePrefixRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[175]
+	mi := &file_api_kiloraft_proto_msgTypes[183]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12552,7 +13026,7 @@ func (x *RemovePrefixRestoreRequest) String() string {
 func (*RemovePrefixRestoreRequest) ProtoMessage() {}
 
 func (x *RemovePrefixRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[175]
+	mi := &file_api_kiloraft_proto_msgTypes[183]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12565,7 +13039,7 @@ func (x *RemovePrefixRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePrefixRestoreRequest.ProtoReflect.Descriptor instead.
 func (*RemovePrefixRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{175}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{183}
 }
 
 func (x *RemovePrefixRestoreRequest) GetTarget() []byte {
@@ -12598,7 +13072,7 @@ type RemovePrefixRestoreResponse struct {
 
 func (x *RemovePrefixRestoreResponse) Reset() {
 	*x = RemovePrefixRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[176]
+	mi := &file_api_kiloraft_proto_msgTypes[184]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12610,7 +13084,7 @@ func (x *RemovePrefixRestoreResponse) String() string {
 func (*RemovePrefixRestoreResponse) ProtoMessage() {}
 
 func (x *RemovePrefixRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[176]
+	mi := &file_api_kiloraft_proto_msgTypes[184]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12623,7 +13097,7 @@ func (x *RemovePrefixRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePrefixRestoreResponse.ProtoReflect.Descriptor instead.
 func (*RemovePrefixRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{176}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{184}
 }
 
 func (x *RemovePrefixRestoreResponse) GetRemoved() []*PrefixRestore {
@@ -12648,7 +13122,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_api_kiloraft_proto_msgTypes[177]
+	mi := &file_api_kiloraft_proto_msgTypes[185]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12660,7 +13134,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[177]
+	mi := &file_api_kiloraft_proto_msgTypes[185]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12673,7 +13147,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{177}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{185}
 }
 
 func (x *BackupStatus) GetBackup() *Backup {
@@ -12729,7 +13203,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_api_kiloraft_proto_msgTypes[178]
+	mi := &file_api_kiloraft_proto_msgTypes[186]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12741,7 +13215,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[178]
+	mi := &file_api_kiloraft_proto_msgTypes[186]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12754,7 +13228,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{178}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{186}
 }
 
 func (x *ErrorDetail) GetError() []byte {
@@ -13555,7 +14029,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\bSlowPeer\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\x04R\x04node\x12\x18\n" +
 	"\aseconds\x18\x02 \x01(\x01R\aseconds\x12\x1b\n" +
-	"\tthin_link\x18\x03 \x01(\bR\bthinLink\"\xe1\x03\n" +
+	"\tthin_link\x18\x03 \x01(\bR\bthinLink\"\x8b\x04\n" +
 	"\x0fPlacementReport\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x16\n" +
 	"\x06paused\x18\x02 \x01(\bR\x06paused\x12\x1c\n" +
@@ -13574,7 +14048,8 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x0einitial_shards\x18\v \x01(\x04R\rinitialShards\x12\x12\n" +
 	"\x04home\x18\f \x03(\x04R\x04home\x12\x1f\n" +
 	"\vgathered_on\x18\r \x01(\x04R\n" +
-	"gatheredOn\"\x99\x02\n" +
+	"gatheredOn\x12(\n" +
+	"\x04pins\x18\x0e \x03(\v2\x14.kiloraft.v1.PinInfoR\x04pins\"\x99\x02\n" +
 	"\rPlacementNode\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x12\n" +
@@ -13653,11 +14128,43 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\arefused\x18\x02 \x03(\v2\x1a.kiloraft.v1.PlacementNoteR\arefused\"C\n" +
 	"\x17ExplainPlacementRequest\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x12\n" +
-	"\x04node\x18\x02 \x01(\x04R\x04node\"~\n" +
+	"\x04node\x18\x02 \x01(\x04R\x04node\"\xa8\x01\n" +
 	"\x18ExplainPlacementResponse\x12\x14\n" +
 	"\x05lines\x18\x01 \x03(\tR\x05lines\x12\x18\n" +
 	"\arunning\x18\x02 \x01(\bR\arunning\x122\n" +
-	"\x06shards\x18\x03 \x03(\v2\x1a.kiloraft.v1.PlacementNoteR\x06shards\"G\n" +
+	"\x06shards\x18\x03 \x03(\v2\x1a.kiloraft.v1.PlacementNoteR\x06shards\x12(\n" +
+	"\x04pins\x18\x04 \x03(\v2\x14.kiloraft.v1.PinInfoR\x04pins\"g\n" +
+	"\x03Pin\x12\x16\n" +
+	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x14\n" +
+	"\x05nodes\x18\x02 \x03(\x04R\x05nodes\x12\x1a\n" +
+	"\blocality\x18\x03 \x01(\tR\blocality\x12\x16\n" +
+	"\x06leader\x18\x04 \x01(\x04R\x06leader\"\xb0\x01\n" +
+	"\aPinInfo\x12\"\n" +
+	"\x03pin\x18\x01 \x01(\v2\x10.kiloraft.v1.PinR\x03pin\x12\x14\n" +
+	"\x05known\x18\x02 \x01(\bR\x05known\x12\x14\n" +
+	"\x05nodes\x18\x03 \x03(\x04R\x05nodes\x12\x16\n" +
+	"\x06shards\x18\x04 \x01(\x04R\x06shards\x12!\n" +
+	"\funmet_shards\x18\x05 \x01(\x04R\vunmetShards\x12\x1a\n" +
+	"\bobstacle\x18\x06 \x01(\tR\bobstacle\"8\n" +
+	"\x0fListPinsRequest\x12%\n" +
+	"\x0ewithout_status\x18\x01 \x01(\bR\rwithoutStatus\"<\n" +
+	"\x10ListPinsResponse\x12(\n" +
+	"\x04pins\x18\x01 \x03(\v2\x14.kiloraft.v1.PinInfoR\x04pins\"L\n" +
+	"\rSetPinRequest\x12\"\n" +
+	"\x03pin\x18\x01 \x01(\v2\x10.kiloraft.v1.PinR\x03pin\x12\x17\n" +
+	"\adry_run\x18\x02 \x01(\bR\x06dryRun\"\x91\x01\n" +
+	"\x0eSetPinResponse\x12,\n" +
+	"\bprevious\x18\x01 \x01(\v2\x10.kiloraft.v1.PinR\bprevious\x121\n" +
+	"\bforecast\x18\x02 \x01(\v2\x15.kiloraft.v1.ForecastR\bforecast\x12\x1e\n" +
+	"\n" +
+	"boundaries\x18\x03 \x03(\fR\n" +
+	"boundaries\"C\n" +
+	"\x10RemovePinRequest\x12\x16\n" +
+	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x17\n" +
+	"\adry_run\x18\x02 \x01(\bR\x06dryRun\"o\n" +
+	"\x11RemovePinResponse\x12*\n" +
+	"\aremoved\x18\x01 \x01(\v2\x10.kiloraft.v1.PinR\aremoved\x12.\n" +
+	"\tenclosing\x18\x02 \x01(\v2\x10.kiloraft.v1.PinR\tenclosing\"G\n" +
 	"\x17ChangeMembershipRequest\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x16\n" +
 	"\x06change\x18\x02 \x01(\fR\x06change\"S\n" +
@@ -13864,7 +14371,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x0enow_unix_nanos\x18\x05 \x01(\x03R\fnowUnixNanos\x12!\n" +
 	"\frestore_lost\x18\x06 \x01(\bR\vrestoreLost\"#\n" +
 	"\vErrorDetail\x12\x14\n" +
-	"\x05error\x18\x01 \x01(\fR\x05error2\x9f\a\n" +
+	"\x05error\x18\x01 \x01(\fR\x05error2\xe8\a\n" +
 	"\aCluster\x12;\n" +
 	"\x04Info\x12\x18.kiloraft.v1.InfoRequest\x1a\x19.kiloraft.v1.InfoResponse\x12A\n" +
 	"\x06Status\x12\x1a.kiloraft.v1.StatusRequest\x1a\x1b.kiloraft.v1.StatusResponse\x12J\n" +
@@ -13880,17 +14387,20 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"InspectKey\x12\x1e.kiloraft.v1.InspectKeyRequest\x1a\x1f.kiloraft.v1.InspectKeyResponse\x12>\n" +
 	"\x05Usage\x12\x19.kiloraft.v1.UsageRequest\x1a\x1a.kiloraft.v1.UsageResponse\x12Y\n" +
 	"\x0eListOperations\x12\".kiloraft.v1.ListOperationsRequest\x1a#.kiloraft.v1.ListOperationsResponse\x12_\n" +
-	"\x10ExplainPlacement\x12$.kiloraft.v1.ExplainPlacementRequest\x1a%.kiloraft.v1.ExplainPlacementResponse2\x9d\x01\n" +
+	"\x10ExplainPlacement\x12$.kiloraft.v1.ExplainPlacementRequest\x1a%.kiloraft.v1.ExplainPlacementResponse\x12G\n" +
+	"\bListPins\x12\x1c.kiloraft.v1.ListPinsRequest\x1a\x1d.kiloraft.v1.ListPinsResponse2\x9d\x01\n" +
 	"\tDiagnosis\x12D\n" +
 	"\aCallers\x12\x1b.kiloraft.v1.CallersRequest\x1a\x1c.kiloraft.v1.CallersResponse\x12J\n" +
-	"\tPlanSplit\x12\x1d.kiloraft.v1.PlanSplitRequest\x1a\x1e.kiloraft.v1.PlanSplitResponse2\xed\x15\n" +
+	"\tPlanSplit\x12\x1d.kiloraft.v1.PlanSplitRequest\x1a\x1e.kiloraft.v1.PlanSplitResponse2\xfc\x16\n" +
 	"\x05Admin\x12;\n" +
 	"\x04Init\x12\x18.kiloraft.v1.InitRequest\x1a\x19.kiloraft.v1.InitResponse\x12Y\n" +
 	"\x0eTransferLeader\x12\".kiloraft.v1.TransferLeaderRequest\x1a#.kiloraft.v1.TransferLeaderResponse\x12M\n" +
 	"\n" +
 	"SetSetting\x12\x1e.kiloraft.v1.SetSettingRequest\x1a\x1f.kiloraft.v1.SetSettingResponse\x12G\n" +
 	"\bSetLimit\x12\x1c.kiloraft.v1.SetLimitRequest\x1a\x1d.kiloraft.v1.SetLimitResponse\x12P\n" +
-	"\vRemoveLimit\x12\x1f.kiloraft.v1.RemoveLimitRequest\x1a .kiloraft.v1.RemoveLimitResponse\x12T\n" +
+	"\vRemoveLimit\x12\x1f.kiloraft.v1.RemoveLimitRequest\x1a .kiloraft.v1.RemoveLimitResponse\x12A\n" +
+	"\x06SetPin\x12\x1a.kiloraft.v1.SetPinRequest\x1a\x1b.kiloraft.v1.SetPinResponse\x12J\n" +
+	"\tRemovePin\x12\x1d.kiloraft.v1.RemovePinRequest\x1a\x1e.kiloraft.v1.RemovePinResponse\x12T\n" +
 	"\x0eChangeReplicas\x12\".kiloraft.v1.ChangeReplicasRequest\x1a\x1e.kiloraft.v1.OperationResponse\x12J\n" +
 	"\tDrainNode\x12\x1d.kiloraft.v1.DrainNodeRequest\x1a\x1e.kiloraft.v1.OperationResponse\x12X\n" +
 	"\x10DecommissionNode\x12$.kiloraft.v1.DecommissionNodeRequest\x1a\x1e.kiloraft.v1.OperationResponse\x12V\n" +
@@ -13950,7 +14460,7 @@ func file_api_kiloraft_proto_rawDescGZIP() []byte {
 	return file_api_kiloraft_proto_rawDescData
 }
 
-var file_api_kiloraft_proto_msgTypes = make([]protoimpl.MessageInfo, 182)
+var file_api_kiloraft_proto_msgTypes = make([]protoimpl.MessageInfo, 190)
 var file_api_kiloraft_proto_goTypes = []any{
 	(*CaptureRequest)(nil),              // 0: kiloraft.v1.CaptureRequest
 	(*CaptureResponse)(nil),             // 1: kiloraft.v1.CaptureResponse
@@ -14074,66 +14584,74 @@ var file_api_kiloraft_proto_goTypes = []any{
 	(*ScatterShardsResponse)(nil),       // 119: kiloraft.v1.ScatterShardsResponse
 	(*ExplainPlacementRequest)(nil),     // 120: kiloraft.v1.ExplainPlacementRequest
 	(*ExplainPlacementResponse)(nil),    // 121: kiloraft.v1.ExplainPlacementResponse
-	(*ChangeMembershipRequest)(nil),     // 122: kiloraft.v1.ChangeMembershipRequest
-	(*ChangeMembershipResponse)(nil),    // 123: kiloraft.v1.ChangeMembershipResponse
-	(*SplitShardRequest)(nil),           // 124: kiloraft.v1.SplitShardRequest
-	(*SplitShardResponse)(nil),          // 125: kiloraft.v1.SplitShardResponse
-	(*ShardSplit)(nil),                  // 126: kiloraft.v1.ShardSplit
-	(*PlanSplitRequest)(nil),            // 127: kiloraft.v1.PlanSplitRequest
-	(*PlanSplitResponse)(nil),           // 128: kiloraft.v1.PlanSplitResponse
-	(*SplitPart)(nil),                   // 129: kiloraft.v1.SplitPart
-	(*PrefixRequest)(nil),               // 130: kiloraft.v1.PrefixRequest
-	(*MergePrefixResponse)(nil),         // 131: kiloraft.v1.MergePrefixResponse
-	(*StayingBorder)(nil),               // 132: kiloraft.v1.StayingBorder
-	(*MergeShardsRequest)(nil),          // 133: kiloraft.v1.MergeShardsRequest
-	(*MergeShardsResponse)(nil),         // 134: kiloraft.v1.MergeShardsResponse
-	(*UnsplitShardsRequest)(nil),        // 135: kiloraft.v1.UnsplitShardsRequest
-	(*UnsplitShardsResponse)(nil),       // 136: kiloraft.v1.UnsplitShardsResponse
-	(*Border)(nil),                      // 137: kiloraft.v1.Border
-	(*PeerSplitShardRequest)(nil),       // 138: kiloraft.v1.PeerSplitShardRequest
-	(*PeerSplitShardResponse)(nil),      // 139: kiloraft.v1.PeerSplitShardResponse
-	(*TransferShardRequest)(nil),        // 140: kiloraft.v1.TransferShardRequest
-	(*TransferShardResponse)(nil),       // 141: kiloraft.v1.TransferShardResponse
-	(*ExportPolicyRequest)(nil),         // 142: kiloraft.v1.ExportPolicyRequest
-	(*ExportPolicyResponse)(nil),        // 143: kiloraft.v1.ExportPolicyResponse
-	(*ImportPolicyRequest)(nil),         // 144: kiloraft.v1.ImportPolicyRequest
-	(*ImportPolicyResponse)(nil),        // 145: kiloraft.v1.ImportPolicyResponse
-	(*GrantedLease)(nil),                // 146: kiloraft.v1.GrantedLease
-	(*ExportLeasesRequest)(nil),         // 147: kiloraft.v1.ExportLeasesRequest
-	(*ExportLeasesResponse)(nil),        // 148: kiloraft.v1.ExportLeasesResponse
-	(*ImportLeasesRequest)(nil),         // 149: kiloraft.v1.ImportLeasesRequest
-	(*ImportLeasesResponse)(nil),        // 150: kiloraft.v1.ImportLeasesResponse
-	(*Backup)(nil),                      // 151: kiloraft.v1.Backup
-	(*FullCopy)(nil),                    // 152: kiloraft.v1.FullCopy
-	(*BackupVersion)(nil),               // 153: kiloraft.v1.BackupVersion
-	(*GetBackupRequest)(nil),            // 154: kiloraft.v1.GetBackupRequest
-	(*GetBackupResponse)(nil),           // 155: kiloraft.v1.GetBackupResponse
-	(*UpdateBackupRequest)(nil),         // 156: kiloraft.v1.UpdateBackupRequest
-	(*UpdateBackupResponse)(nil),        // 157: kiloraft.v1.UpdateBackupResponse
-	(*StopBackupRequest)(nil),           // 158: kiloraft.v1.StopBackupRequest
-	(*StopBackupResponse)(nil),          // 159: kiloraft.v1.StopBackupResponse
-	(*Restore)(nil),                     // 160: kiloraft.v1.Restore
-	(*RestoreProgress)(nil),             // 161: kiloraft.v1.RestoreProgress
-	(*BeginRestoreRequest)(nil),         // 162: kiloraft.v1.BeginRestoreRequest
-	(*BeginRestoreResponse)(nil),        // 163: kiloraft.v1.BeginRestoreResponse
-	(*GetRestoreRequest)(nil),           // 164: kiloraft.v1.GetRestoreRequest
-	(*GetRestoreResponse)(nil),          // 165: kiloraft.v1.GetRestoreResponse
-	(*UpdateRestoreRequest)(nil),        // 166: kiloraft.v1.UpdateRestoreRequest
-	(*UpdateRestoreResponse)(nil),       // 167: kiloraft.v1.UpdateRestoreResponse
-	(*EndRestoreRequest)(nil),           // 168: kiloraft.v1.EndRestoreRequest
-	(*EndRestoreResponse)(nil),          // 169: kiloraft.v1.EndRestoreResponse
-	(*PrefixRestore)(nil),               // 170: kiloraft.v1.PrefixRestore
-	(*PutPrefixRestoreRequest)(nil),     // 171: kiloraft.v1.PutPrefixRestoreRequest
-	(*PutPrefixRestoreResponse)(nil),    // 172: kiloraft.v1.PutPrefixRestoreResponse
-	(*ListPrefixRestoresRequest)(nil),   // 173: kiloraft.v1.ListPrefixRestoresRequest
-	(*ListPrefixRestoresResponse)(nil),  // 174: kiloraft.v1.ListPrefixRestoresResponse
-	(*RemovePrefixRestoreRequest)(nil),  // 175: kiloraft.v1.RemovePrefixRestoreRequest
-	(*RemovePrefixRestoreResponse)(nil), // 176: kiloraft.v1.RemovePrefixRestoreResponse
-	(*BackupStatus)(nil),                // 177: kiloraft.v1.BackupStatus
-	(*ErrorDetail)(nil),                 // 178: kiloraft.v1.ErrorDetail
-	nil,                                 // 179: kiloraft.v1.NodeInfo.CountersEntry
-	nil,                                 // 180: kiloraft.v1.NodeInfo.GaugesEntry
-	nil,                                 // 181: kiloraft.v1.NodeReportRequest.SnapshotLimitsEntry
+	(*Pin)(nil),                         // 122: kiloraft.v1.Pin
+	(*PinInfo)(nil),                     // 123: kiloraft.v1.PinInfo
+	(*ListPinsRequest)(nil),             // 124: kiloraft.v1.ListPinsRequest
+	(*ListPinsResponse)(nil),            // 125: kiloraft.v1.ListPinsResponse
+	(*SetPinRequest)(nil),               // 126: kiloraft.v1.SetPinRequest
+	(*SetPinResponse)(nil),              // 127: kiloraft.v1.SetPinResponse
+	(*RemovePinRequest)(nil),            // 128: kiloraft.v1.RemovePinRequest
+	(*RemovePinResponse)(nil),           // 129: kiloraft.v1.RemovePinResponse
+	(*ChangeMembershipRequest)(nil),     // 130: kiloraft.v1.ChangeMembershipRequest
+	(*ChangeMembershipResponse)(nil),    // 131: kiloraft.v1.ChangeMembershipResponse
+	(*SplitShardRequest)(nil),           // 132: kiloraft.v1.SplitShardRequest
+	(*SplitShardResponse)(nil),          // 133: kiloraft.v1.SplitShardResponse
+	(*ShardSplit)(nil),                  // 134: kiloraft.v1.ShardSplit
+	(*PlanSplitRequest)(nil),            // 135: kiloraft.v1.PlanSplitRequest
+	(*PlanSplitResponse)(nil),           // 136: kiloraft.v1.PlanSplitResponse
+	(*SplitPart)(nil),                   // 137: kiloraft.v1.SplitPart
+	(*PrefixRequest)(nil),               // 138: kiloraft.v1.PrefixRequest
+	(*MergePrefixResponse)(nil),         // 139: kiloraft.v1.MergePrefixResponse
+	(*StayingBorder)(nil),               // 140: kiloraft.v1.StayingBorder
+	(*MergeShardsRequest)(nil),          // 141: kiloraft.v1.MergeShardsRequest
+	(*MergeShardsResponse)(nil),         // 142: kiloraft.v1.MergeShardsResponse
+	(*UnsplitShardsRequest)(nil),        // 143: kiloraft.v1.UnsplitShardsRequest
+	(*UnsplitShardsResponse)(nil),       // 144: kiloraft.v1.UnsplitShardsResponse
+	(*Border)(nil),                      // 145: kiloraft.v1.Border
+	(*PeerSplitShardRequest)(nil),       // 146: kiloraft.v1.PeerSplitShardRequest
+	(*PeerSplitShardResponse)(nil),      // 147: kiloraft.v1.PeerSplitShardResponse
+	(*TransferShardRequest)(nil),        // 148: kiloraft.v1.TransferShardRequest
+	(*TransferShardResponse)(nil),       // 149: kiloraft.v1.TransferShardResponse
+	(*ExportPolicyRequest)(nil),         // 150: kiloraft.v1.ExportPolicyRequest
+	(*ExportPolicyResponse)(nil),        // 151: kiloraft.v1.ExportPolicyResponse
+	(*ImportPolicyRequest)(nil),         // 152: kiloraft.v1.ImportPolicyRequest
+	(*ImportPolicyResponse)(nil),        // 153: kiloraft.v1.ImportPolicyResponse
+	(*GrantedLease)(nil),                // 154: kiloraft.v1.GrantedLease
+	(*ExportLeasesRequest)(nil),         // 155: kiloraft.v1.ExportLeasesRequest
+	(*ExportLeasesResponse)(nil),        // 156: kiloraft.v1.ExportLeasesResponse
+	(*ImportLeasesRequest)(nil),         // 157: kiloraft.v1.ImportLeasesRequest
+	(*ImportLeasesResponse)(nil),        // 158: kiloraft.v1.ImportLeasesResponse
+	(*Backup)(nil),                      // 159: kiloraft.v1.Backup
+	(*FullCopy)(nil),                    // 160: kiloraft.v1.FullCopy
+	(*BackupVersion)(nil),               // 161: kiloraft.v1.BackupVersion
+	(*GetBackupRequest)(nil),            // 162: kiloraft.v1.GetBackupRequest
+	(*GetBackupResponse)(nil),           // 163: kiloraft.v1.GetBackupResponse
+	(*UpdateBackupRequest)(nil),         // 164: kiloraft.v1.UpdateBackupRequest
+	(*UpdateBackupResponse)(nil),        // 165: kiloraft.v1.UpdateBackupResponse
+	(*StopBackupRequest)(nil),           // 166: kiloraft.v1.StopBackupRequest
+	(*StopBackupResponse)(nil),          // 167: kiloraft.v1.StopBackupResponse
+	(*Restore)(nil),                     // 168: kiloraft.v1.Restore
+	(*RestoreProgress)(nil),             // 169: kiloraft.v1.RestoreProgress
+	(*BeginRestoreRequest)(nil),         // 170: kiloraft.v1.BeginRestoreRequest
+	(*BeginRestoreResponse)(nil),        // 171: kiloraft.v1.BeginRestoreResponse
+	(*GetRestoreRequest)(nil),           // 172: kiloraft.v1.GetRestoreRequest
+	(*GetRestoreResponse)(nil),          // 173: kiloraft.v1.GetRestoreResponse
+	(*UpdateRestoreRequest)(nil),        // 174: kiloraft.v1.UpdateRestoreRequest
+	(*UpdateRestoreResponse)(nil),       // 175: kiloraft.v1.UpdateRestoreResponse
+	(*EndRestoreRequest)(nil),           // 176: kiloraft.v1.EndRestoreRequest
+	(*EndRestoreResponse)(nil),          // 177: kiloraft.v1.EndRestoreResponse
+	(*PrefixRestore)(nil),               // 178: kiloraft.v1.PrefixRestore
+	(*PutPrefixRestoreRequest)(nil),     // 179: kiloraft.v1.PutPrefixRestoreRequest
+	(*PutPrefixRestoreResponse)(nil),    // 180: kiloraft.v1.PutPrefixRestoreResponse
+	(*ListPrefixRestoresRequest)(nil),   // 181: kiloraft.v1.ListPrefixRestoresRequest
+	(*ListPrefixRestoresResponse)(nil),  // 182: kiloraft.v1.ListPrefixRestoresResponse
+	(*RemovePrefixRestoreRequest)(nil),  // 183: kiloraft.v1.RemovePrefixRestoreRequest
+	(*RemovePrefixRestoreResponse)(nil), // 184: kiloraft.v1.RemovePrefixRestoreResponse
+	(*BackupStatus)(nil),                // 185: kiloraft.v1.BackupStatus
+	(*ErrorDetail)(nil),                 // 186: kiloraft.v1.ErrorDetail
+	nil,                                 // 187: kiloraft.v1.NodeInfo.CountersEntry
+	nil,                                 // 188: kiloraft.v1.NodeInfo.GaugesEntry
+	nil,                                 // 189: kiloraft.v1.NodeReportRequest.SnapshotLimitsEntry
 }
 var file_api_kiloraft_proto_depIdxs = []int32{
 	7,   // 0: kiloraft.v1.InfoRequest.member_call:type_name -> kiloraft.v1.MemberCall
@@ -14147,13 +14665,13 @@ var file_api_kiloraft_proto_depIdxs = []int32{
 	16,  // 8: kiloraft.v1.Merge.right_epoch:type_name -> kiloraft.v1.Epoch
 	28,  // 9: kiloraft.v1.StatusResponse.node_infos:type_name -> kiloraft.v1.NodeInfo
 	37,  // 10: kiloraft.v1.StatusResponse.shard_infos:type_name -> kiloraft.v1.ShardInfo
-	177, // 11: kiloraft.v1.StatusResponse.backup:type_name -> kiloraft.v1.BackupStatus
+	185, // 11: kiloraft.v1.StatusResponse.backup:type_name -> kiloraft.v1.BackupStatus
 	67,  // 12: kiloraft.v1.StatusResponse.limits:type_name -> kiloraft.v1.LimitInfo
 	23,  // 13: kiloraft.v1.StatusResponse.may_fail:type_name -> kiloraft.v1.FaultTolerance
 	22,  // 14: kiloraft.v1.StatusResponse.standby:type_name -> kiloraft.v1.StandbyStatus
 	28,  // 15: kiloraft.v1.ListNodesResponse.nodes:type_name -> kiloraft.v1.NodeInfo
-	179, // 16: kiloraft.v1.NodeInfo.counters:type_name -> kiloraft.v1.NodeInfo.CountersEntry
-	180, // 17: kiloraft.v1.NodeInfo.gauges:type_name -> kiloraft.v1.NodeInfo.GaugesEntry
+	187, // 16: kiloraft.v1.NodeInfo.counters:type_name -> kiloraft.v1.NodeInfo.CountersEntry
+	188, // 17: kiloraft.v1.NodeInfo.gauges:type_name -> kiloraft.v1.NodeInfo.GaugesEntry
 	34,  // 18: kiloraft.v1.NodeInfo.large_keys:type_name -> kiloraft.v1.LargeKey
 	33,  // 19: kiloraft.v1.NodeInfo.processors:type_name -> kiloraft.v1.Processors
 	9,   // 20: kiloraft.v1.NodeInfo.cluster_versions:type_name -> kiloraft.v1.ClusterVersions
@@ -14220,7 +14738,7 @@ var file_api_kiloraft_proto_depIdxs = []int32{
 	101, // 81: kiloraft.v1.NodeReportRequest.quotas:type_name -> kiloraft.v1.QuotaPoll
 	100, // 82: kiloraft.v1.NodeReportRequest.differences:type_name -> kiloraft.v1.Differences
 	99,  // 83: kiloraft.v1.NodeReportRequest.filter:type_name -> kiloraft.v1.ShardFilter
-	181, // 84: kiloraft.v1.NodeReportRequest.snapshot_limits:type_name -> kiloraft.v1.NodeReportRequest.SnapshotLimitsEntry
+	189, // 84: kiloraft.v1.NodeReportRequest.snapshot_limits:type_name -> kiloraft.v1.NodeReportRequest.SnapshotLimitsEntry
 	102, // 85: kiloraft.v1.QuotaPoll.segments:type_name -> kiloraft.v1.QuotaSegment
 	28,  // 86: kiloraft.v1.NodeReportResponse.node:type_name -> kiloraft.v1.NodeInfo
 	38,  // 87: kiloraft.v1.NodeReportResponse.replicas:type_name -> kiloraft.v1.ReplicaInfo
@@ -14233,166 +14751,181 @@ var file_api_kiloraft_proto_depIdxs = []int32{
 	108, // 94: kiloraft.v1.PlacementReport.nodes:type_name -> kiloraft.v1.PlacementNode
 	109, // 95: kiloraft.v1.PlacementReport.shards:type_name -> kiloraft.v1.PlacementNote
 	109, // 96: kiloraft.v1.PlacementReport.operations:type_name -> kiloraft.v1.PlacementNote
-	117, // 97: kiloraft.v1.OperationResponse.operation:type_name -> kiloraft.v1.Operation
-	94,  // 98: kiloraft.v1.OperationResponse.forecast:type_name -> kiloraft.v1.Forecast
-	117, // 99: kiloraft.v1.ListOperationsResponse.operations:type_name -> kiloraft.v1.Operation
-	117, // 100: kiloraft.v1.ScatterShardsResponse.operations:type_name -> kiloraft.v1.Operation
-	109, // 101: kiloraft.v1.ScatterShardsResponse.refused:type_name -> kiloraft.v1.PlacementNote
-	109, // 102: kiloraft.v1.ExplainPlacementResponse.shards:type_name -> kiloraft.v1.PlacementNote
-	17,  // 103: kiloraft.v1.ChangeMembershipResponse.descriptor:type_name -> kiloraft.v1.Descriptor
-	126, // 104: kiloraft.v1.SplitShardResponse.splits:type_name -> kiloraft.v1.ShardSplit
-	17,  // 105: kiloraft.v1.ShardSplit.parent:type_name -> kiloraft.v1.Descriptor
-	17,  // 106: kiloraft.v1.ShardSplit.child:type_name -> kiloraft.v1.Descriptor
-	129, // 107: kiloraft.v1.PlanSplitResponse.parts:type_name -> kiloraft.v1.SplitPart
-	117, // 108: kiloraft.v1.MergePrefixResponse.operations:type_name -> kiloraft.v1.Operation
-	132, // 109: kiloraft.v1.MergePrefixResponse.staying:type_name -> kiloraft.v1.StayingBorder
-	117, // 110: kiloraft.v1.MergeShardsResponse.operation:type_name -> kiloraft.v1.Operation
-	94,  // 111: kiloraft.v1.MergeShardsResponse.forecast:type_name -> kiloraft.v1.Forecast
-	17,  // 112: kiloraft.v1.MergeShardsResponse.left:type_name -> kiloraft.v1.Descriptor
-	17,  // 113: kiloraft.v1.MergeShardsResponse.right:type_name -> kiloraft.v1.Descriptor
-	137, // 114: kiloraft.v1.UnsplitShardsResponse.borders:type_name -> kiloraft.v1.Border
-	16,  // 115: kiloraft.v1.PeerSplitShardRequest.epoch:type_name -> kiloraft.v1.Epoch
-	17,  // 116: kiloraft.v1.PeerSplitShardResponse.parent:type_name -> kiloraft.v1.Descriptor
-	17,  // 117: kiloraft.v1.PeerSplitShardResponse.children:type_name -> kiloraft.v1.Descriptor
-	146, // 118: kiloraft.v1.ExportLeasesResponse.leases:type_name -> kiloraft.v1.GrantedLease
-	146, // 119: kiloraft.v1.ImportLeasesRequest.leases:type_name -> kiloraft.v1.GrantedLease
-	152, // 120: kiloraft.v1.Backup.copy:type_name -> kiloraft.v1.FullCopy
-	151, // 121: kiloraft.v1.GetBackupResponse.backup:type_name -> kiloraft.v1.Backup
-	153, // 122: kiloraft.v1.GetBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
-	153, // 123: kiloraft.v1.UpdateBackupRequest.expected:type_name -> kiloraft.v1.BackupVersion
-	151, // 124: kiloraft.v1.UpdateBackupRequest.backup:type_name -> kiloraft.v1.Backup
-	151, // 125: kiloraft.v1.UpdateBackupResponse.backup:type_name -> kiloraft.v1.Backup
-	153, // 126: kiloraft.v1.UpdateBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
-	151, // 127: kiloraft.v1.StopBackupResponse.stopped:type_name -> kiloraft.v1.Backup
-	161, // 128: kiloraft.v1.Restore.progress:type_name -> kiloraft.v1.RestoreProgress
-	160, // 129: kiloraft.v1.BeginRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	160, // 130: kiloraft.v1.GetRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	161, // 131: kiloraft.v1.UpdateRestoreRequest.progress:type_name -> kiloraft.v1.RestoreProgress
-	160, // 132: kiloraft.v1.UpdateRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	170, // 133: kiloraft.v1.PutPrefixRestoreRequest.restore:type_name -> kiloraft.v1.PrefixRestore
-	170, // 134: kiloraft.v1.ListPrefixRestoresResponse.restores:type_name -> kiloraft.v1.PrefixRestore
-	170, // 135: kiloraft.v1.RemovePrefixRestoreRequest.replaced:type_name -> kiloraft.v1.PrefixRestore
-	170, // 136: kiloraft.v1.RemovePrefixRestoreResponse.removed:type_name -> kiloraft.v1.PrefixRestore
-	151, // 137: kiloraft.v1.BackupStatus.backup:type_name -> kiloraft.v1.Backup
-	160, // 138: kiloraft.v1.BackupStatus.restore:type_name -> kiloraft.v1.Restore
-	170, // 139: kiloraft.v1.BackupStatus.prefix_restores:type_name -> kiloraft.v1.PrefixRestore
-	6,   // 140: kiloraft.v1.Cluster.Info:input_type -> kiloraft.v1.InfoRequest
-	20,  // 141: kiloraft.v1.Cluster.Status:input_type -> kiloraft.v1.StatusRequest
-	26,  // 142: kiloraft.v1.Cluster.ListNodes:input_type -> kiloraft.v1.ListNodesRequest
-	35,  // 143: kiloraft.v1.Cluster.ListShards:input_type -> kiloraft.v1.ListShardsRequest
-	47,  // 144: kiloraft.v1.Cluster.History:input_type -> kiloraft.v1.HistoryRequest
-	56,  // 145: kiloraft.v1.Cluster.HeatMap:input_type -> kiloraft.v1.HeatMapRequest
-	78,  // 146: kiloraft.v1.Cluster.ListSettings:input_type -> kiloraft.v1.ListSettingsRequest
-	69,  // 147: kiloraft.v1.Cluster.ListLimits:input_type -> kiloraft.v1.ListLimitsRequest
-	88,  // 148: kiloraft.v1.Cluster.InspectKey:input_type -> kiloraft.v1.InspectKeyRequest
-	85,  // 149: kiloraft.v1.Cluster.Usage:input_type -> kiloraft.v1.UsageRequest
-	115, // 150: kiloraft.v1.Cluster.ListOperations:input_type -> kiloraft.v1.ListOperationsRequest
-	120, // 151: kiloraft.v1.Cluster.ExplainPlacement:input_type -> kiloraft.v1.ExplainPlacementRequest
-	53,  // 152: kiloraft.v1.Diagnosis.Callers:input_type -> kiloraft.v1.CallersRequest
-	127, // 153: kiloraft.v1.Diagnosis.PlanSplit:input_type -> kiloraft.v1.PlanSplitRequest
-	12,  // 154: kiloraft.v1.Admin.Init:input_type -> kiloraft.v1.InitRequest
-	92,  // 155: kiloraft.v1.Admin.TransferLeader:input_type -> kiloraft.v1.TransferLeaderRequest
-	81,  // 156: kiloraft.v1.Admin.SetSetting:input_type -> kiloraft.v1.SetSettingRequest
-	72,  // 157: kiloraft.v1.Admin.SetLimit:input_type -> kiloraft.v1.SetLimitRequest
-	74,  // 158: kiloraft.v1.Admin.RemoveLimit:input_type -> kiloraft.v1.RemoveLimitRequest
-	110, // 159: kiloraft.v1.Admin.ChangeReplicas:input_type -> kiloraft.v1.ChangeReplicasRequest
-	111, // 160: kiloraft.v1.Admin.DrainNode:input_type -> kiloraft.v1.DrainNodeRequest
-	112, // 161: kiloraft.v1.Admin.DecommissionNode:input_type -> kiloraft.v1.DecommissionNodeRequest
-	113, // 162: kiloraft.v1.Admin.CancelOperation:input_type -> kiloraft.v1.CancelOperationRequest
-	118, // 163: kiloraft.v1.Admin.ScatterShards:input_type -> kiloraft.v1.ScatterShardsRequest
-	130, // 164: kiloraft.v1.Admin.ScatterPrefix:input_type -> kiloraft.v1.PrefixRequest
-	83,  // 165: kiloraft.v1.Admin.CheckShard:input_type -> kiloraft.v1.CheckShardRequest
-	124, // 166: kiloraft.v1.Admin.SplitShard:input_type -> kiloraft.v1.SplitShardRequest
-	133, // 167: kiloraft.v1.Admin.MergeShards:input_type -> kiloraft.v1.MergeShardsRequest
-	130, // 168: kiloraft.v1.Admin.MergePrefix:input_type -> kiloraft.v1.PrefixRequest
-	135, // 169: kiloraft.v1.Admin.UnsplitShards:input_type -> kiloraft.v1.UnsplitShardsRequest
-	24,  // 170: kiloraft.v1.Admin.AdvanceRevision:input_type -> kiloraft.v1.AdvanceRevisionRequest
-	14,  // 171: kiloraft.v1.Admin.FinalizeUpgrade:input_type -> kiloraft.v1.FinalizeUpgradeRequest
-	142, // 172: kiloraft.v1.Admin.ExportPolicy:input_type -> kiloraft.v1.ExportPolicyRequest
-	147, // 173: kiloraft.v1.Admin.ExportLeases:input_type -> kiloraft.v1.ExportLeasesRequest
-	154, // 174: kiloraft.v1.Admin.GetBackup:input_type -> kiloraft.v1.GetBackupRequest
-	156, // 175: kiloraft.v1.Admin.UpdateBackup:input_type -> kiloraft.v1.UpdateBackupRequest
-	158, // 176: kiloraft.v1.Admin.StopBackup:input_type -> kiloraft.v1.StopBackupRequest
-	162, // 177: kiloraft.v1.Admin.BeginRestore:input_type -> kiloraft.v1.BeginRestoreRequest
-	164, // 178: kiloraft.v1.Admin.GetRestore:input_type -> kiloraft.v1.GetRestoreRequest
-	166, // 179: kiloraft.v1.Admin.UpdateRestore:input_type -> kiloraft.v1.UpdateRestoreRequest
-	149, // 180: kiloraft.v1.Admin.ImportLeases:input_type -> kiloraft.v1.ImportLeasesRequest
-	144, // 181: kiloraft.v1.Admin.ImportPolicy:input_type -> kiloraft.v1.ImportPolicyRequest
-	76,  // 182: kiloraft.v1.Admin.ImportLimits:input_type -> kiloraft.v1.ImportLimitsRequest
-	168, // 183: kiloraft.v1.Admin.EndRestore:input_type -> kiloraft.v1.EndRestoreRequest
-	171, // 184: kiloraft.v1.Admin.PutPrefixRestore:input_type -> kiloraft.v1.PutPrefixRestoreRequest
-	173, // 185: kiloraft.v1.Admin.ListPrefixRestores:input_type -> kiloraft.v1.ListPrefixRestoresRequest
-	175, // 186: kiloraft.v1.Admin.RemovePrefixRestore:input_type -> kiloraft.v1.RemovePrefixRestoreRequest
-	96,  // 187: kiloraft.v1.Peer.Join:input_type -> kiloraft.v1.JoinRequest
-	98,  // 188: kiloraft.v1.Peer.NodeReport:input_type -> kiloraft.v1.NodeReportRequest
-	61,  // 189: kiloraft.v1.Peer.NodeHistory:input_type -> kiloraft.v1.NodeHistoryRequest
-	122, // 190: kiloraft.v1.Peer.ChangeMembership:input_type -> kiloraft.v1.ChangeMembershipRequest
-	138, // 191: kiloraft.v1.Peer.SplitShard:input_type -> kiloraft.v1.PeerSplitShardRequest
-	140, // 192: kiloraft.v1.Peer.TransferShard:input_type -> kiloraft.v1.TransferShardRequest
-	2,   // 193: kiloraft.v1.Peer.RefreshPolicy:input_type -> kiloraft.v1.RefreshPolicyRequest
-	4,   // 194: kiloraft.v1.Peer.RefreshLimits:input_type -> kiloraft.v1.RefreshLimitsRequest
-	0,   // 195: kiloraft.v1.Debug.Capture:input_type -> kiloraft.v1.CaptureRequest
-	8,   // 196: kiloraft.v1.Cluster.Info:output_type -> kiloraft.v1.InfoResponse
-	21,  // 197: kiloraft.v1.Cluster.Status:output_type -> kiloraft.v1.StatusResponse
-	27,  // 198: kiloraft.v1.Cluster.ListNodes:output_type -> kiloraft.v1.ListNodesResponse
-	36,  // 199: kiloraft.v1.Cluster.ListShards:output_type -> kiloraft.v1.ListShardsResponse
-	48,  // 200: kiloraft.v1.Cluster.History:output_type -> kiloraft.v1.HistoryResponse
-	57,  // 201: kiloraft.v1.Cluster.HeatMap:output_type -> kiloraft.v1.HeatMapResponse
-	79,  // 202: kiloraft.v1.Cluster.ListSettings:output_type -> kiloraft.v1.ListSettingsResponse
-	70,  // 203: kiloraft.v1.Cluster.ListLimits:output_type -> kiloraft.v1.ListLimitsResponse
-	89,  // 204: kiloraft.v1.Cluster.InspectKey:output_type -> kiloraft.v1.InspectKeyResponse
-	86,  // 205: kiloraft.v1.Cluster.Usage:output_type -> kiloraft.v1.UsageResponse
-	116, // 206: kiloraft.v1.Cluster.ListOperations:output_type -> kiloraft.v1.ListOperationsResponse
-	121, // 207: kiloraft.v1.Cluster.ExplainPlacement:output_type -> kiloraft.v1.ExplainPlacementResponse
-	54,  // 208: kiloraft.v1.Diagnosis.Callers:output_type -> kiloraft.v1.CallersResponse
-	128, // 209: kiloraft.v1.Diagnosis.PlanSplit:output_type -> kiloraft.v1.PlanSplitResponse
-	13,  // 210: kiloraft.v1.Admin.Init:output_type -> kiloraft.v1.InitResponse
-	93,  // 211: kiloraft.v1.Admin.TransferLeader:output_type -> kiloraft.v1.TransferLeaderResponse
-	82,  // 212: kiloraft.v1.Admin.SetSetting:output_type -> kiloraft.v1.SetSettingResponse
-	73,  // 213: kiloraft.v1.Admin.SetLimit:output_type -> kiloraft.v1.SetLimitResponse
-	75,  // 214: kiloraft.v1.Admin.RemoveLimit:output_type -> kiloraft.v1.RemoveLimitResponse
-	114, // 215: kiloraft.v1.Admin.ChangeReplicas:output_type -> kiloraft.v1.OperationResponse
-	114, // 216: kiloraft.v1.Admin.DrainNode:output_type -> kiloraft.v1.OperationResponse
-	114, // 217: kiloraft.v1.Admin.DecommissionNode:output_type -> kiloraft.v1.OperationResponse
-	114, // 218: kiloraft.v1.Admin.CancelOperation:output_type -> kiloraft.v1.OperationResponse
-	119, // 219: kiloraft.v1.Admin.ScatterShards:output_type -> kiloraft.v1.ScatterShardsResponse
-	119, // 220: kiloraft.v1.Admin.ScatterPrefix:output_type -> kiloraft.v1.ScatterShardsResponse
-	84,  // 221: kiloraft.v1.Admin.CheckShard:output_type -> kiloraft.v1.CheckShardResponse
-	125, // 222: kiloraft.v1.Admin.SplitShard:output_type -> kiloraft.v1.SplitShardResponse
-	134, // 223: kiloraft.v1.Admin.MergeShards:output_type -> kiloraft.v1.MergeShardsResponse
-	131, // 224: kiloraft.v1.Admin.MergePrefix:output_type -> kiloraft.v1.MergePrefixResponse
-	136, // 225: kiloraft.v1.Admin.UnsplitShards:output_type -> kiloraft.v1.UnsplitShardsResponse
-	25,  // 226: kiloraft.v1.Admin.AdvanceRevision:output_type -> kiloraft.v1.AdvanceRevisionResponse
-	15,  // 227: kiloraft.v1.Admin.FinalizeUpgrade:output_type -> kiloraft.v1.FinalizeUpgradeResponse
-	143, // 228: kiloraft.v1.Admin.ExportPolicy:output_type -> kiloraft.v1.ExportPolicyResponse
-	148, // 229: kiloraft.v1.Admin.ExportLeases:output_type -> kiloraft.v1.ExportLeasesResponse
-	155, // 230: kiloraft.v1.Admin.GetBackup:output_type -> kiloraft.v1.GetBackupResponse
-	157, // 231: kiloraft.v1.Admin.UpdateBackup:output_type -> kiloraft.v1.UpdateBackupResponse
-	159, // 232: kiloraft.v1.Admin.StopBackup:output_type -> kiloraft.v1.StopBackupResponse
-	163, // 233: kiloraft.v1.Admin.BeginRestore:output_type -> kiloraft.v1.BeginRestoreResponse
-	165, // 234: kiloraft.v1.Admin.GetRestore:output_type -> kiloraft.v1.GetRestoreResponse
-	167, // 235: kiloraft.v1.Admin.UpdateRestore:output_type -> kiloraft.v1.UpdateRestoreResponse
-	150, // 236: kiloraft.v1.Admin.ImportLeases:output_type -> kiloraft.v1.ImportLeasesResponse
-	145, // 237: kiloraft.v1.Admin.ImportPolicy:output_type -> kiloraft.v1.ImportPolicyResponse
-	77,  // 238: kiloraft.v1.Admin.ImportLimits:output_type -> kiloraft.v1.ImportLimitsResponse
-	169, // 239: kiloraft.v1.Admin.EndRestore:output_type -> kiloraft.v1.EndRestoreResponse
-	172, // 240: kiloraft.v1.Admin.PutPrefixRestore:output_type -> kiloraft.v1.PutPrefixRestoreResponse
-	174, // 241: kiloraft.v1.Admin.ListPrefixRestores:output_type -> kiloraft.v1.ListPrefixRestoresResponse
-	176, // 242: kiloraft.v1.Admin.RemovePrefixRestore:output_type -> kiloraft.v1.RemovePrefixRestoreResponse
-	97,  // 243: kiloraft.v1.Peer.Join:output_type -> kiloraft.v1.JoinResponse
-	104, // 244: kiloraft.v1.Peer.NodeReport:output_type -> kiloraft.v1.NodeReportResponse
-	62,  // 245: kiloraft.v1.Peer.NodeHistory:output_type -> kiloraft.v1.NodeHistoryResponse
-	123, // 246: kiloraft.v1.Peer.ChangeMembership:output_type -> kiloraft.v1.ChangeMembershipResponse
-	139, // 247: kiloraft.v1.Peer.SplitShard:output_type -> kiloraft.v1.PeerSplitShardResponse
-	141, // 248: kiloraft.v1.Peer.TransferShard:output_type -> kiloraft.v1.TransferShardResponse
-	3,   // 249: kiloraft.v1.Peer.RefreshPolicy:output_type -> kiloraft.v1.RefreshPolicyResponse
-	5,   // 250: kiloraft.v1.Peer.RefreshLimits:output_type -> kiloraft.v1.RefreshLimitsResponse
-	1,   // 251: kiloraft.v1.Debug.Capture:output_type -> kiloraft.v1.CaptureResponse
-	196, // [196:252] is the sub-list for method output_type
-	140, // [140:196] is the sub-list for method input_type
-	140, // [140:140] is the sub-list for extension type_name
-	140, // [140:140] is the sub-list for extension extendee
-	0,   // [0:140] is the sub-list for field type_name
+	123, // 97: kiloraft.v1.PlacementReport.pins:type_name -> kiloraft.v1.PinInfo
+	117, // 98: kiloraft.v1.OperationResponse.operation:type_name -> kiloraft.v1.Operation
+	94,  // 99: kiloraft.v1.OperationResponse.forecast:type_name -> kiloraft.v1.Forecast
+	117, // 100: kiloraft.v1.ListOperationsResponse.operations:type_name -> kiloraft.v1.Operation
+	117, // 101: kiloraft.v1.ScatterShardsResponse.operations:type_name -> kiloraft.v1.Operation
+	109, // 102: kiloraft.v1.ScatterShardsResponse.refused:type_name -> kiloraft.v1.PlacementNote
+	109, // 103: kiloraft.v1.ExplainPlacementResponse.shards:type_name -> kiloraft.v1.PlacementNote
+	123, // 104: kiloraft.v1.ExplainPlacementResponse.pins:type_name -> kiloraft.v1.PinInfo
+	122, // 105: kiloraft.v1.PinInfo.pin:type_name -> kiloraft.v1.Pin
+	123, // 106: kiloraft.v1.ListPinsResponse.pins:type_name -> kiloraft.v1.PinInfo
+	122, // 107: kiloraft.v1.SetPinRequest.pin:type_name -> kiloraft.v1.Pin
+	122, // 108: kiloraft.v1.SetPinResponse.previous:type_name -> kiloraft.v1.Pin
+	94,  // 109: kiloraft.v1.SetPinResponse.forecast:type_name -> kiloraft.v1.Forecast
+	122, // 110: kiloraft.v1.RemovePinResponse.removed:type_name -> kiloraft.v1.Pin
+	122, // 111: kiloraft.v1.RemovePinResponse.enclosing:type_name -> kiloraft.v1.Pin
+	17,  // 112: kiloraft.v1.ChangeMembershipResponse.descriptor:type_name -> kiloraft.v1.Descriptor
+	134, // 113: kiloraft.v1.SplitShardResponse.splits:type_name -> kiloraft.v1.ShardSplit
+	17,  // 114: kiloraft.v1.ShardSplit.parent:type_name -> kiloraft.v1.Descriptor
+	17,  // 115: kiloraft.v1.ShardSplit.child:type_name -> kiloraft.v1.Descriptor
+	137, // 116: kiloraft.v1.PlanSplitResponse.parts:type_name -> kiloraft.v1.SplitPart
+	117, // 117: kiloraft.v1.MergePrefixResponse.operations:type_name -> kiloraft.v1.Operation
+	140, // 118: kiloraft.v1.MergePrefixResponse.staying:type_name -> kiloraft.v1.StayingBorder
+	117, // 119: kiloraft.v1.MergeShardsResponse.operation:type_name -> kiloraft.v1.Operation
+	94,  // 120: kiloraft.v1.MergeShardsResponse.forecast:type_name -> kiloraft.v1.Forecast
+	17,  // 121: kiloraft.v1.MergeShardsResponse.left:type_name -> kiloraft.v1.Descriptor
+	17,  // 122: kiloraft.v1.MergeShardsResponse.right:type_name -> kiloraft.v1.Descriptor
+	145, // 123: kiloraft.v1.UnsplitShardsResponse.borders:type_name -> kiloraft.v1.Border
+	16,  // 124: kiloraft.v1.PeerSplitShardRequest.epoch:type_name -> kiloraft.v1.Epoch
+	17,  // 125: kiloraft.v1.PeerSplitShardResponse.parent:type_name -> kiloraft.v1.Descriptor
+	17,  // 126: kiloraft.v1.PeerSplitShardResponse.children:type_name -> kiloraft.v1.Descriptor
+	154, // 127: kiloraft.v1.ExportLeasesResponse.leases:type_name -> kiloraft.v1.GrantedLease
+	154, // 128: kiloraft.v1.ImportLeasesRequest.leases:type_name -> kiloraft.v1.GrantedLease
+	160, // 129: kiloraft.v1.Backup.copy:type_name -> kiloraft.v1.FullCopy
+	159, // 130: kiloraft.v1.GetBackupResponse.backup:type_name -> kiloraft.v1.Backup
+	161, // 131: kiloraft.v1.GetBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
+	161, // 132: kiloraft.v1.UpdateBackupRequest.expected:type_name -> kiloraft.v1.BackupVersion
+	159, // 133: kiloraft.v1.UpdateBackupRequest.backup:type_name -> kiloraft.v1.Backup
+	159, // 134: kiloraft.v1.UpdateBackupResponse.backup:type_name -> kiloraft.v1.Backup
+	161, // 135: kiloraft.v1.UpdateBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
+	159, // 136: kiloraft.v1.StopBackupResponse.stopped:type_name -> kiloraft.v1.Backup
+	169, // 137: kiloraft.v1.Restore.progress:type_name -> kiloraft.v1.RestoreProgress
+	168, // 138: kiloraft.v1.BeginRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	168, // 139: kiloraft.v1.GetRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	169, // 140: kiloraft.v1.UpdateRestoreRequest.progress:type_name -> kiloraft.v1.RestoreProgress
+	168, // 141: kiloraft.v1.UpdateRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	178, // 142: kiloraft.v1.PutPrefixRestoreRequest.restore:type_name -> kiloraft.v1.PrefixRestore
+	178, // 143: kiloraft.v1.ListPrefixRestoresResponse.restores:type_name -> kiloraft.v1.PrefixRestore
+	178, // 144: kiloraft.v1.RemovePrefixRestoreRequest.replaced:type_name -> kiloraft.v1.PrefixRestore
+	178, // 145: kiloraft.v1.RemovePrefixRestoreResponse.removed:type_name -> kiloraft.v1.PrefixRestore
+	159, // 146: kiloraft.v1.BackupStatus.backup:type_name -> kiloraft.v1.Backup
+	168, // 147: kiloraft.v1.BackupStatus.restore:type_name -> kiloraft.v1.Restore
+	178, // 148: kiloraft.v1.BackupStatus.prefix_restores:type_name -> kiloraft.v1.PrefixRestore
+	6,   // 149: kiloraft.v1.Cluster.Info:input_type -> kiloraft.v1.InfoRequest
+	20,  // 150: kiloraft.v1.Cluster.Status:input_type -> kiloraft.v1.StatusRequest
+	26,  // 151: kiloraft.v1.Cluster.ListNodes:input_type -> kiloraft.v1.ListNodesRequest
+	35,  // 152: kiloraft.v1.Cluster.ListShards:input_type -> kiloraft.v1.ListShardsRequest
+	47,  // 153: kiloraft.v1.Cluster.History:input_type -> kiloraft.v1.HistoryRequest
+	56,  // 154: kiloraft.v1.Cluster.HeatMap:input_type -> kiloraft.v1.HeatMapRequest
+	78,  // 155: kiloraft.v1.Cluster.ListSettings:input_type -> kiloraft.v1.ListSettingsRequest
+	69,  // 156: kiloraft.v1.Cluster.ListLimits:input_type -> kiloraft.v1.ListLimitsRequest
+	88,  // 157: kiloraft.v1.Cluster.InspectKey:input_type -> kiloraft.v1.InspectKeyRequest
+	85,  // 158: kiloraft.v1.Cluster.Usage:input_type -> kiloraft.v1.UsageRequest
+	115, // 159: kiloraft.v1.Cluster.ListOperations:input_type -> kiloraft.v1.ListOperationsRequest
+	120, // 160: kiloraft.v1.Cluster.ExplainPlacement:input_type -> kiloraft.v1.ExplainPlacementRequest
+	124, // 161: kiloraft.v1.Cluster.ListPins:input_type -> kiloraft.v1.ListPinsRequest
+	53,  // 162: kiloraft.v1.Diagnosis.Callers:input_type -> kiloraft.v1.CallersRequest
+	135, // 163: kiloraft.v1.Diagnosis.PlanSplit:input_type -> kiloraft.v1.PlanSplitRequest
+	12,  // 164: kiloraft.v1.Admin.Init:input_type -> kiloraft.v1.InitRequest
+	92,  // 165: kiloraft.v1.Admin.TransferLeader:input_type -> kiloraft.v1.TransferLeaderRequest
+	81,  // 166: kiloraft.v1.Admin.SetSetting:input_type -> kiloraft.v1.SetSettingRequest
+	72,  // 167: kiloraft.v1.Admin.SetLimit:input_type -> kiloraft.v1.SetLimitRequest
+	74,  // 168: kiloraft.v1.Admin.RemoveLimit:input_type -> kiloraft.v1.RemoveLimitRequest
+	126, // 169: kiloraft.v1.Admin.SetPin:input_type -> kiloraft.v1.SetPinRequest
+	128, // 170: kiloraft.v1.Admin.RemovePin:input_type -> kiloraft.v1.RemovePinRequest
+	110, // 171: kiloraft.v1.Admin.ChangeReplicas:input_type -> kiloraft.v1.ChangeReplicasRequest
+	111, // 172: kiloraft.v1.Admin.DrainNode:input_type -> kiloraft.v1.DrainNodeRequest
+	112, // 173: kiloraft.v1.Admin.DecommissionNode:input_type -> kiloraft.v1.DecommissionNodeRequest
+	113, // 174: kiloraft.v1.Admin.CancelOperation:input_type -> kiloraft.v1.CancelOperationRequest
+	118, // 175: kiloraft.v1.Admin.ScatterShards:input_type -> kiloraft.v1.ScatterShardsRequest
+	138, // 176: kiloraft.v1.Admin.ScatterPrefix:input_type -> kiloraft.v1.PrefixRequest
+	83,  // 177: kiloraft.v1.Admin.CheckShard:input_type -> kiloraft.v1.CheckShardRequest
+	132, // 178: kiloraft.v1.Admin.SplitShard:input_type -> kiloraft.v1.SplitShardRequest
+	141, // 179: kiloraft.v1.Admin.MergeShards:input_type -> kiloraft.v1.MergeShardsRequest
+	138, // 180: kiloraft.v1.Admin.MergePrefix:input_type -> kiloraft.v1.PrefixRequest
+	143, // 181: kiloraft.v1.Admin.UnsplitShards:input_type -> kiloraft.v1.UnsplitShardsRequest
+	24,  // 182: kiloraft.v1.Admin.AdvanceRevision:input_type -> kiloraft.v1.AdvanceRevisionRequest
+	14,  // 183: kiloraft.v1.Admin.FinalizeUpgrade:input_type -> kiloraft.v1.FinalizeUpgradeRequest
+	150, // 184: kiloraft.v1.Admin.ExportPolicy:input_type -> kiloraft.v1.ExportPolicyRequest
+	155, // 185: kiloraft.v1.Admin.ExportLeases:input_type -> kiloraft.v1.ExportLeasesRequest
+	162, // 186: kiloraft.v1.Admin.GetBackup:input_type -> kiloraft.v1.GetBackupRequest
+	164, // 187: kiloraft.v1.Admin.UpdateBackup:input_type -> kiloraft.v1.UpdateBackupRequest
+	166, // 188: kiloraft.v1.Admin.StopBackup:input_type -> kiloraft.v1.StopBackupRequest
+	170, // 189: kiloraft.v1.Admin.BeginRestore:input_type -> kiloraft.v1.BeginRestoreRequest
+	172, // 190: kiloraft.v1.Admin.GetRestore:input_type -> kiloraft.v1.GetRestoreRequest
+	174, // 191: kiloraft.v1.Admin.UpdateRestore:input_type -> kiloraft.v1.UpdateRestoreRequest
+	157, // 192: kiloraft.v1.Admin.ImportLeases:input_type -> kiloraft.v1.ImportLeasesRequest
+	152, // 193: kiloraft.v1.Admin.ImportPolicy:input_type -> kiloraft.v1.ImportPolicyRequest
+	76,  // 194: kiloraft.v1.Admin.ImportLimits:input_type -> kiloraft.v1.ImportLimitsRequest
+	176, // 195: kiloraft.v1.Admin.EndRestore:input_type -> kiloraft.v1.EndRestoreRequest
+	179, // 196: kiloraft.v1.Admin.PutPrefixRestore:input_type -> kiloraft.v1.PutPrefixRestoreRequest
+	181, // 197: kiloraft.v1.Admin.ListPrefixRestores:input_type -> kiloraft.v1.ListPrefixRestoresRequest
+	183, // 198: kiloraft.v1.Admin.RemovePrefixRestore:input_type -> kiloraft.v1.RemovePrefixRestoreRequest
+	96,  // 199: kiloraft.v1.Peer.Join:input_type -> kiloraft.v1.JoinRequest
+	98,  // 200: kiloraft.v1.Peer.NodeReport:input_type -> kiloraft.v1.NodeReportRequest
+	61,  // 201: kiloraft.v1.Peer.NodeHistory:input_type -> kiloraft.v1.NodeHistoryRequest
+	130, // 202: kiloraft.v1.Peer.ChangeMembership:input_type -> kiloraft.v1.ChangeMembershipRequest
+	146, // 203: kiloraft.v1.Peer.SplitShard:input_type -> kiloraft.v1.PeerSplitShardRequest
+	148, // 204: kiloraft.v1.Peer.TransferShard:input_type -> kiloraft.v1.TransferShardRequest
+	2,   // 205: kiloraft.v1.Peer.RefreshPolicy:input_type -> kiloraft.v1.RefreshPolicyRequest
+	4,   // 206: kiloraft.v1.Peer.RefreshLimits:input_type -> kiloraft.v1.RefreshLimitsRequest
+	0,   // 207: kiloraft.v1.Debug.Capture:input_type -> kiloraft.v1.CaptureRequest
+	8,   // 208: kiloraft.v1.Cluster.Info:output_type -> kiloraft.v1.InfoResponse
+	21,  // 209: kiloraft.v1.Cluster.Status:output_type -> kiloraft.v1.StatusResponse
+	27,  // 210: kiloraft.v1.Cluster.ListNodes:output_type -> kiloraft.v1.ListNodesResponse
+	36,  // 211: kiloraft.v1.Cluster.ListShards:output_type -> kiloraft.v1.ListShardsResponse
+	48,  // 212: kiloraft.v1.Cluster.History:output_type -> kiloraft.v1.HistoryResponse
+	57,  // 213: kiloraft.v1.Cluster.HeatMap:output_type -> kiloraft.v1.HeatMapResponse
+	79,  // 214: kiloraft.v1.Cluster.ListSettings:output_type -> kiloraft.v1.ListSettingsResponse
+	70,  // 215: kiloraft.v1.Cluster.ListLimits:output_type -> kiloraft.v1.ListLimitsResponse
+	89,  // 216: kiloraft.v1.Cluster.InspectKey:output_type -> kiloraft.v1.InspectKeyResponse
+	86,  // 217: kiloraft.v1.Cluster.Usage:output_type -> kiloraft.v1.UsageResponse
+	116, // 218: kiloraft.v1.Cluster.ListOperations:output_type -> kiloraft.v1.ListOperationsResponse
+	121, // 219: kiloraft.v1.Cluster.ExplainPlacement:output_type -> kiloraft.v1.ExplainPlacementResponse
+	125, // 220: kiloraft.v1.Cluster.ListPins:output_type -> kiloraft.v1.ListPinsResponse
+	54,  // 221: kiloraft.v1.Diagnosis.Callers:output_type -> kiloraft.v1.CallersResponse
+	136, // 222: kiloraft.v1.Diagnosis.PlanSplit:output_type -> kiloraft.v1.PlanSplitResponse
+	13,  // 223: kiloraft.v1.Admin.Init:output_type -> kiloraft.v1.InitResponse
+	93,  // 224: kiloraft.v1.Admin.TransferLeader:output_type -> kiloraft.v1.TransferLeaderResponse
+	82,  // 225: kiloraft.v1.Admin.SetSetting:output_type -> kiloraft.v1.SetSettingResponse
+	73,  // 226: kiloraft.v1.Admin.SetLimit:output_type -> kiloraft.v1.SetLimitResponse
+	75,  // 227: kiloraft.v1.Admin.RemoveLimit:output_type -> kiloraft.v1.RemoveLimitResponse
+	127, // 228: kiloraft.v1.Admin.SetPin:output_type -> kiloraft.v1.SetPinResponse
+	129, // 229: kiloraft.v1.Admin.RemovePin:output_type -> kiloraft.v1.RemovePinResponse
+	114, // 230: kiloraft.v1.Admin.ChangeReplicas:output_type -> kiloraft.v1.OperationResponse
+	114, // 231: kiloraft.v1.Admin.DrainNode:output_type -> kiloraft.v1.OperationResponse
+	114, // 232: kiloraft.v1.Admin.DecommissionNode:output_type -> kiloraft.v1.OperationResponse
+	114, // 233: kiloraft.v1.Admin.CancelOperation:output_type -> kiloraft.v1.OperationResponse
+	119, // 234: kiloraft.v1.Admin.ScatterShards:output_type -> kiloraft.v1.ScatterShardsResponse
+	119, // 235: kiloraft.v1.Admin.ScatterPrefix:output_type -> kiloraft.v1.ScatterShardsResponse
+	84,  // 236: kiloraft.v1.Admin.CheckShard:output_type -> kiloraft.v1.CheckShardResponse
+	133, // 237: kiloraft.v1.Admin.SplitShard:output_type -> kiloraft.v1.SplitShardResponse
+	142, // 238: kiloraft.v1.Admin.MergeShards:output_type -> kiloraft.v1.MergeShardsResponse
+	139, // 239: kiloraft.v1.Admin.MergePrefix:output_type -> kiloraft.v1.MergePrefixResponse
+	144, // 240: kiloraft.v1.Admin.UnsplitShards:output_type -> kiloraft.v1.UnsplitShardsResponse
+	25,  // 241: kiloraft.v1.Admin.AdvanceRevision:output_type -> kiloraft.v1.AdvanceRevisionResponse
+	15,  // 242: kiloraft.v1.Admin.FinalizeUpgrade:output_type -> kiloraft.v1.FinalizeUpgradeResponse
+	151, // 243: kiloraft.v1.Admin.ExportPolicy:output_type -> kiloraft.v1.ExportPolicyResponse
+	156, // 244: kiloraft.v1.Admin.ExportLeases:output_type -> kiloraft.v1.ExportLeasesResponse
+	163, // 245: kiloraft.v1.Admin.GetBackup:output_type -> kiloraft.v1.GetBackupResponse
+	165, // 246: kiloraft.v1.Admin.UpdateBackup:output_type -> kiloraft.v1.UpdateBackupResponse
+	167, // 247: kiloraft.v1.Admin.StopBackup:output_type -> kiloraft.v1.StopBackupResponse
+	171, // 248: kiloraft.v1.Admin.BeginRestore:output_type -> kiloraft.v1.BeginRestoreResponse
+	173, // 249: kiloraft.v1.Admin.GetRestore:output_type -> kiloraft.v1.GetRestoreResponse
+	175, // 250: kiloraft.v1.Admin.UpdateRestore:output_type -> kiloraft.v1.UpdateRestoreResponse
+	158, // 251: kiloraft.v1.Admin.ImportLeases:output_type -> kiloraft.v1.ImportLeasesResponse
+	153, // 252: kiloraft.v1.Admin.ImportPolicy:output_type -> kiloraft.v1.ImportPolicyResponse
+	77,  // 253: kiloraft.v1.Admin.ImportLimits:output_type -> kiloraft.v1.ImportLimitsResponse
+	177, // 254: kiloraft.v1.Admin.EndRestore:output_type -> kiloraft.v1.EndRestoreResponse
+	180, // 255: kiloraft.v1.Admin.PutPrefixRestore:output_type -> kiloraft.v1.PutPrefixRestoreResponse
+	182, // 256: kiloraft.v1.Admin.ListPrefixRestores:output_type -> kiloraft.v1.ListPrefixRestoresResponse
+	184, // 257: kiloraft.v1.Admin.RemovePrefixRestore:output_type -> kiloraft.v1.RemovePrefixRestoreResponse
+	97,  // 258: kiloraft.v1.Peer.Join:output_type -> kiloraft.v1.JoinResponse
+	104, // 259: kiloraft.v1.Peer.NodeReport:output_type -> kiloraft.v1.NodeReportResponse
+	62,  // 260: kiloraft.v1.Peer.NodeHistory:output_type -> kiloraft.v1.NodeHistoryResponse
+	131, // 261: kiloraft.v1.Peer.ChangeMembership:output_type -> kiloraft.v1.ChangeMembershipResponse
+	147, // 262: kiloraft.v1.Peer.SplitShard:output_type -> kiloraft.v1.PeerSplitShardResponse
+	149, // 263: kiloraft.v1.Peer.TransferShard:output_type -> kiloraft.v1.TransferShardResponse
+	3,   // 264: kiloraft.v1.Peer.RefreshPolicy:output_type -> kiloraft.v1.RefreshPolicyResponse
+	5,   // 265: kiloraft.v1.Peer.RefreshLimits:output_type -> kiloraft.v1.RefreshLimitsResponse
+	1,   // 266: kiloraft.v1.Debug.Capture:output_type -> kiloraft.v1.CaptureResponse
+	208, // [208:267] is the sub-list for method output_type
+	149, // [149:208] is the sub-list for method input_type
+	149, // [149:149] is the sub-list for extension type_name
+	149, // [149:149] is the sub-list for extension extendee
+	0,   // [0:149] is the sub-list for field type_name
 }
 
 func init() { file_api_kiloraft_proto_init() }
@@ -14410,7 +14943,7 @@ func file_api_kiloraft_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_api_kiloraft_proto_rawDesc), len(file_api_kiloraft_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   182,
+			NumMessages:   190,
 			NumExtensions: 0,
 			NumServices:   5,
 		},

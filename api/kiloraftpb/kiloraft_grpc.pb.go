@@ -35,6 +35,7 @@ const (
 	Cluster_Usage_FullMethodName            = "/kiloraft.v1.Cluster/Usage"
 	Cluster_ListOperations_FullMethodName   = "/kiloraft.v1.Cluster/ListOperations"
 	Cluster_ExplainPlacement_FullMethodName = "/kiloraft.v1.Cluster/ExplainPlacement"
+	Cluster_ListPins_FullMethodName         = "/kiloraft.v1.Cluster/ListPins"
 )
 
 // ClusterClient is the client API for Cluster service.
@@ -67,6 +68,8 @@ type ClusterClient interface {
 	// ExplainPlacement returns, as text, why the replicas of a shard or node are where they are,
 	// and what placement does about it.
 	ExplainPlacement(ctx context.Context, in *ExplainPlacementRequest, opts ...grpc.CallOption) (*ExplainPlacementResponse, error)
+	// ListPins returns the prefixes that are pinned to nodes, and how far each pin is met.
+	ListPins(ctx context.Context, in *ListPinsRequest, opts ...grpc.CallOption) (*ListPinsResponse, error)
 }
 
 type clusterClient struct {
@@ -197,6 +200,16 @@ func (c *clusterClient) ExplainPlacement(ctx context.Context, in *ExplainPlaceme
 	return out, nil
 }
 
+func (c *clusterClient) ListPins(ctx context.Context, in *ListPinsRequest, opts ...grpc.CallOption) (*ListPinsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListPinsResponse)
+	err := c.cc.Invoke(ctx, Cluster_ListPins_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ClusterServer is the server API for Cluster service.
 // All implementations must embed UnimplementedClusterServer
 // for forward compatibility.
@@ -227,6 +240,8 @@ type ClusterServer interface {
 	// ExplainPlacement returns, as text, why the replicas of a shard or node are where they are,
 	// and what placement does about it.
 	ExplainPlacement(context.Context, *ExplainPlacementRequest) (*ExplainPlacementResponse, error)
+	// ListPins returns the prefixes that are pinned to nodes, and how far each pin is met.
+	ListPins(context.Context, *ListPinsRequest) (*ListPinsResponse, error)
 	mustEmbedUnimplementedClusterServer()
 }
 
@@ -272,6 +287,9 @@ func (UnimplementedClusterServer) ListOperations(context.Context, *ListOperation
 }
 func (UnimplementedClusterServer) ExplainPlacement(context.Context, *ExplainPlacementRequest) (*ExplainPlacementResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ExplainPlacement not implemented")
+}
+func (UnimplementedClusterServer) ListPins(context.Context, *ListPinsRequest) (*ListPinsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListPins not implemented")
 }
 func (UnimplementedClusterServer) mustEmbedUnimplementedClusterServer() {}
 func (UnimplementedClusterServer) testEmbeddedByValue()                 {}
@@ -510,6 +528,24 @@ func _Cluster_ExplainPlacement_Handler(srv interface{}, ctx context.Context, dec
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Cluster_ListPins_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListPinsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).ListPins(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_ListPins_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).ListPins(ctx, req.(*ListPinsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Cluster_ServiceDesc is the grpc.ServiceDesc for Cluster service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -564,6 +600,10 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ExplainPlacement",
 			Handler:    _Cluster_ExplainPlacement_Handler,
+		},
+		{
+			MethodName: "ListPins",
+			Handler:    _Cluster_ListPins_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},
@@ -726,6 +766,8 @@ const (
 	Admin_SetSetting_FullMethodName          = "/kiloraft.v1.Admin/SetSetting"
 	Admin_SetLimit_FullMethodName            = "/kiloraft.v1.Admin/SetLimit"
 	Admin_RemoveLimit_FullMethodName         = "/kiloraft.v1.Admin/RemoveLimit"
+	Admin_SetPin_FullMethodName              = "/kiloraft.v1.Admin/SetPin"
+	Admin_RemovePin_FullMethodName           = "/kiloraft.v1.Admin/RemovePin"
 	Admin_ChangeReplicas_FullMethodName      = "/kiloraft.v1.Admin/ChangeReplicas"
 	Admin_DrainNode_FullMethodName           = "/kiloraft.v1.Admin/DrainNode"
 	Admin_DecommissionNode_FullMethodName    = "/kiloraft.v1.Admin/DecommissionNode"
@@ -774,6 +816,10 @@ type AdminClient interface {
 	SetLimit(ctx context.Context, in *SetLimitRequest, opts ...grpc.CallOption) (*SetLimitResponse, error)
 	// RemoveLimit removes a limit, and makes those of its borders mergeable that no other limit needs. It may be repeated.
 	RemoveLimit(ctx context.Context, in *RemoveLimitRequest, opts ...grpc.CallOption) (*RemoveLimitResponse, error)
+	// SetPin records a pin, in place of any other of its prefix. Placement then moves the shards. It may be repeated.
+	SetPin(ctx context.Context, in *SetPinRequest, opts ...grpc.CallOption) (*SetPinResponse, error)
+	// RemovePin removes the pin of a prefix. It may be repeated.
+	RemovePin(ctx context.Context, in *RemovePinRequest, opts ...grpc.CallOption) (*RemovePinResponse, error)
 	// ChangeReplicas records an operation that adds, removes or moves a replica of a shard, and
 	// returns at once. ListOperations shows its progress. A shard has one operation at a time.
 	ChangeReplicas(ctx context.Context, in *ChangeReplicasRequest, opts ...grpc.CallOption) (*OperationResponse, error)
@@ -896,6 +942,26 @@ func (c *adminClient) RemoveLimit(ctx context.Context, in *RemoveLimitRequest, o
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(RemoveLimitResponse)
 	err := c.cc.Invoke(ctx, Admin_RemoveLimit_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) SetPin(ctx context.Context, in *SetPinRequest, opts ...grpc.CallOption) (*SetPinResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetPinResponse)
+	err := c.cc.Invoke(ctx, Admin_SetPin_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) RemovePin(ctx context.Context, in *RemovePinRequest, opts ...grpc.CallOption) (*RemovePinResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RemovePinResponse)
+	err := c.cc.Invoke(ctx, Admin_RemovePin_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1200,6 +1266,10 @@ type AdminServer interface {
 	SetLimit(context.Context, *SetLimitRequest) (*SetLimitResponse, error)
 	// RemoveLimit removes a limit, and makes those of its borders mergeable that no other limit needs. It may be repeated.
 	RemoveLimit(context.Context, *RemoveLimitRequest) (*RemoveLimitResponse, error)
+	// SetPin records a pin, in place of any other of its prefix. Placement then moves the shards. It may be repeated.
+	SetPin(context.Context, *SetPinRequest) (*SetPinResponse, error)
+	// RemovePin removes the pin of a prefix. It may be repeated.
+	RemovePin(context.Context, *RemovePinRequest) (*RemovePinResponse, error)
 	// ChangeReplicas records an operation that adds, removes or moves a replica of a shard, and
 	// returns at once. ListOperations shows its progress. A shard has one operation at a time.
 	ChangeReplicas(context.Context, *ChangeReplicasRequest) (*OperationResponse, error)
@@ -1292,6 +1362,12 @@ func (UnimplementedAdminServer) SetLimit(context.Context, *SetLimitRequest) (*Se
 }
 func (UnimplementedAdminServer) RemoveLimit(context.Context, *RemoveLimitRequest) (*RemoveLimitResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RemoveLimit not implemented")
+}
+func (UnimplementedAdminServer) SetPin(context.Context, *SetPinRequest) (*SetPinResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetPin not implemented")
+}
+func (UnimplementedAdminServer) RemovePin(context.Context, *RemovePinRequest) (*RemovePinResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RemovePin not implemented")
 }
 func (UnimplementedAdminServer) ChangeReplicas(context.Context, *ChangeReplicasRequest) (*OperationResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ChangeReplicas not implemented")
@@ -1484,6 +1560,42 @@ func _Admin_RemoveLimit_Handler(srv interface{}, ctx context.Context, dec func(i
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AdminServer).RemoveLimit(ctx, req.(*RemoveLimitRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_SetPin_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetPinRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).SetPin(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_SetPin_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).SetPin(ctx, req.(*SetPinRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_RemovePin_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RemovePinRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).RemovePin(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_RemovePin_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).RemovePin(ctx, req.(*RemovePinRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -2018,6 +2130,14 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RemoveLimit",
 			Handler:    _Admin_RemoveLimit_Handler,
+		},
+		{
+			MethodName: "SetPin",
+			Handler:    _Admin_SetPin_Handler,
+		},
+		{
+			MethodName: "RemovePin",
+			Handler:    _Admin_RemovePin_Handler,
 		},
 		{
 			MethodName: "ChangeReplicas",

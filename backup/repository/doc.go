@@ -24,7 +24,7 @@
 //	CHAIN/full/S/range-ID               all keys of a span at one revision
 //	CHAIN/full/S/manifest-N-TIME-ID     the N range files of the full backup that began at revision S
 //	CHAIN/full/S/partial-N-TIME-ID      the same of a full backup that is under way
-//	CHAIN/state/SECTION-R-TIME-ID       what has no revisions: settings, policy, shards, leases or limits
+//	CHAIN/state/SECTION-R-TIME-ID       what has no revisions: settings, policy, shards, leases, limits or pins
 //	CHAIN/setback/R-FROM-TO-ID          the clock went back at revision R (plan_time.go)
 //	CHAIN/expired/S-TIME-ID             all before that full backup has expired, and may be half deleted
 //
@@ -40,7 +40,7 @@
 //  2. A file is written after those that it names. An events file also names the newest manifest and
 //     state that its writer knew, so that their loss is noticed. Expiry leaves its mark before it deletes.
 //  3. What is restorable follows from the files. Revision R needs a manifest with no range above R,
-//     events from S to R without a gap, and every section of state at or below R; only the limits may be
+//     events from S to R without a gap, and every section of state at or below R; only limits and pins may be
 //     missing, which means that there were none. Events may overlap.
 //  4. A repository belongs to one cluster, and to those that were restored from it. Otherwise, after a disaster,
 //     an empty cluster would back itself up and expire the real backups. None expires the chains of another,

@@ -121,8 +121,8 @@ func (c *Chain) listFromWitness(ctx context.Context, witness eventsName, stateTi
 	if err != nil && !isUnreadable(err) {
 		return err
 	}
-	states := stateFiles{sectionLimits: {}}
-	for _, section := range sections {
+	states := stateFiles{}
+	for _, section := range slices.Concat(sections, optionalSections) {
 		states[section] = stateName{}
 	}
 	for _, name := range f.witnessed {

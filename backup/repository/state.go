@@ -11,6 +11,7 @@ import (
 	"github.com/kiloraft/kiloraft/access/auth"
 	"github.com/kiloraft/kiloraft/access/limits"
 	"github.com/kiloraft/kiloraft/internal/codec"
+	"github.com/kiloraft/kiloraft/placement/pins"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -20,12 +21,19 @@ const (
 	sectionPolicy   = "policy"
 	sectionShards   = "shards"
 	sectionLeases   = "leases"
-	// sectionLimits begins with a chain's first limit. So the releases that do not know it restore all other chains.
-	sectionLimits = "limits"
+	sectionLimits   = "limits"
+	sectionPins     = "pins"
 )
 
 // sections are those that a restore needs.
 var sections = []string{sectionSettings, sectionPolicy, sectionShards, sectionLeases}
+
+// optionalSections begin with a chain's first limit or pin. So the releases that do not know one restore all other
+// chains.
+var optionalSections = []string{sectionLimits, sectionPins}
+
+// optionalSection is a Section that is one of optionalSections.
+type optionalSection interface{ isEmpty() bool }
 
 // State is what a cluster has besides its keys.
 type State struct {
@@ -34,6 +42,7 @@ type State struct {
 	Shards   Shards
 	Leases   Leases // as last listed; Reader.Leases adds those that were granted since
 	Limits   Limits
+	Pins     Pins
 }
 
 // A Section is one field of State.
@@ -108,6 +117,19 @@ func (l Limits) encode() (string, []byte, error) {
 }
 
 func decodeLimits(r *codec.Reader) Limits { return Limits{limits.ReadSet(r)} }
+
+func (l Limits) isEmpty() bool { return l.Len() == 0 }
+
+// Pins are the prefixes that are pinned to nodes. A restore only lists them.
+type Pins struct{ *pins.Set }
+
+func (p Pins) encode() (string, []byte, error) {
+	return sectionPins, pins.AppendSet(newPayload(), p.Set), nil
+}
+
+func decodePins(r *codec.Reader) Pins { return Pins{pins.ReadSet(r)} }
+
+func (p Pins) isEmpty() bool { return p.Set == nil }
 
 // Shards are the shards of users' keys, in order.
 type Shards []Shard
@@ -203,6 +225,8 @@ func (s *State) openSection(c *Chain, name stateName, file []byte) (err error) {
 		s.Leases, err = openFile(r, path, file, decodeLeases)
 	case sectionLimits:
 		s.Limits, err = openFile(r, path, file, decodeLimits)
+	case sectionPins:
+		s.Pins, err = openFile(r, path, file, decodePins)
 	default:
 		// The seal tells a new section from a file that was renamed.
 		if _, err = openFile(r, path, file, (*codec.Reader).Rest); err == nil {
@@ -216,11 +240,12 @@ func (s *State) openSection(c *Chain, name stateName, file []byte) (err error) {
 type stateFiles map[string]stateName
 
 // stateAt returns the last file of each section up to a revision and a time. A section that was first
-// written after that time has its first file, except the limits: there were none before it.
+// written after that time has its first file, except an optional one: it was empty before.
 func (c *Chain) stateAt(revision shard.Revision, t instant) stateFiles {
 	files := stateFiles{}
 	for _, f := range c.states {
-		if _, found := files[f.section]; f.isUpTo(revision, t) || (f.revision == revision && !found && f.section != sectionLimits) {
+		_, found := files[f.section]
+		if f.isUpTo(revision, t) || (f.revision == revision && !found && !slices.Contains(optionalSections, f.section)) {
 			files[f.section] = f.stateName
 		}
 	}

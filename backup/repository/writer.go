@@ -35,7 +35,7 @@ type Writer struct {
 		digests  map[string][sha256.Size]byte // of the sections that this Writer has written
 		manifest manifestName                 // the newest whole one, or zero
 		partial  manifestName                 // this Writer's last one, or zero
-		limited  bool                         // the chain may have a file of limits
+		begun    map[string]bool              // the optional sections of which the chain may have a file
 
 		stateWrites int
 	}
@@ -43,7 +43,7 @@ type Writer struct {
 
 func (r *Repository) newWriter(chain ChainID) *Writer {
 	w := &Writer{repository: r, chain: chain}
-	w.mu.state, w.mu.digests = stateFiles{}, map[string][sha256.Size]byte{}
+	w.mu.state, w.mu.digests, w.mu.begun = stateFiles{}, map[string][sha256.Size]byte{}, map[string]bool{}
 	return w
 }
 
@@ -178,8 +178,8 @@ func (w *Writer) writeManifest(ctx context.Context, m Manifest, name manifestNam
 	return nil
 }
 
-// WriteState writes a section, unless it equals what this Writer wrote last, or is the limits of a chain that never had any.
-// at is taken after the section was read from the cluster. Calls for one section must not overlap.
+// WriteState writes a section, unless it equals what this Writer wrote last, or is an optional one that was always
+// empty. at is taken after the section was read from the cluster. Calls for one section must not overlap.
 func (w *Writer) WriteState(ctx context.Context, at Timestamp, s Section) error {
 	section, buffer, err := s.encode()
 	if err != nil {
@@ -188,9 +188,9 @@ func (w *Writer) WriteState(ctx context.Context, at Timestamp, s Section) error 
 	digest := sha256.Sum256(buffer)
 	w.mu.Lock()
 	previous, unchanged := w.mu.state[section], w.mu.digests[section] == digest
-	if l, isLimits := s.(Limits); isLimits {
-		w.mu.limited = w.mu.limited || l.Len() > 0 || previous != stateName{}
-		unchanged = unchanged || !w.mu.limited
+	if o, optional := s.(optionalSection); optional {
+		w.mu.begun[section] = w.mu.begun[section] || !o.isEmpty() || previous != stateName{}
+		unchanged = unchanged || !w.mu.begun[section]
 	}
 	if !unchanged {
 		delete(w.mu.digests, section) // a write that fails may take effect

@@ -8,6 +8,7 @@ import (
 	"github.com/kiloraft/kiloraft/backup/repository"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/migrate/bulkload"
+	"github.com/kiloraft/kiloraft/placement/pins"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -30,6 +31,7 @@ type Result struct {
 	Leases, Users, Roles int
 	Limits               int // without those that this call has left out
 	AuthEnabled          bool
+	DroppedPins          []*pins.Pin // of the backup, which the cluster does not have
 }
 
 // Everything gives a new cluster the state of a backup, or resumes doing that. Its errors are those of the packages bulkload and
@@ -78,7 +80,9 @@ func Everything(ctx context.Context, c Config, o EverythingOptions) (Result, err
 	}
 	result.TargetChanged = id.Resumed
 	c.announce(plan, id.Point)
-	err = c.load(ctx, plan, id, &result)
+	if result.DroppedPins, err = c.droppedPins(ctx, plan); err == nil {
+		err = c.load(ctx, plan, id, &result)
+	}
 	return result, err
 }
 

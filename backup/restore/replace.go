@@ -23,6 +23,7 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/migrate/bulkload"
+	"github.com/kiloraft/kiloraft/placement/pins"
 )
 
 const (
@@ -57,6 +58,7 @@ type ReplaceResult struct {
 	Granted, Revoked int // leases
 	UserChanges      int // of users, roles and their rights
 	Settings, Limits int
+	DroppedPins      []*pins.Pin // of the backup, which the cluster does not have
 	AuthEnabled      bool
 }
 
@@ -187,6 +189,9 @@ func (r *replacement) compare(ctx context.Context) (err error) {
 			return err
 		}
 		r.result.Granted, r.result.Revoked = len(missing), len(surplus)
+	}
+	if r.result.DroppedPins, err = r.droppedPins(ctx, r.plan); err != nil {
+		return err
 	}
 	return r.replaceSettingsAndLimits(ctx, true)
 }

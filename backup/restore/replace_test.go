@@ -133,7 +133,7 @@ func TestReplaceInTheOwnCluster(t *testing.T) {
 	result := must(s.replace(c))
 	s.expectContent(before)
 	dry.TargetChanged = true
-	if want := (KeyChanges{Keys: 1204, Bytes: result.Bytes, Written: 1201, Changed: 2, Deleted: 1101}); result != dry || result.KeyChanges != want ||
+	if want := (KeyChanges{Keys: 1204, Bytes: result.Bytes, Written: 1201, Changed: 2, Deleted: 1101}); !reflect.DeepEqual(result, dry) || result.KeyChanges != want ||
 		result.Granted != 1 || result.Revoked != 1 || result.Settings != 2 || result.Limits != 2 || result.UserChanges != 7 {
 		t.Errorf("%+v after the dry run %+v", result, dry)
 	}

@@ -1,7 +1,7 @@
 // Package catalog reads and writes the records of the meta shard: the nodes of the cluster,
 // their states and URLs, etcd's members, the directory of shards, the operations on shards that operators requested, the
 // counters that IDs come from, the cluster version, the settings with their types and bounds, the users
-// and roles, the limits, the events of shards, and the state of the backup and of restores.
+// and roles, the limits, the pins, the events of shards, and the state of the backup and of restores.
 // A caller gives New a KV that routes commands to the meta shard.
 //
 // The records are ordinary records of an ordinary shard, without versions. The directory is an
@@ -39,4 +39,6 @@
 //   - The "crossings" record (version 14) stores the spans in which splits by size are postponed, and the boundaries
 //     that splits by load have created. Package placement/crossing encodes it. Only placement writes it, using
 //     compare-and-put.
+//   - The "pins" record (version 15) stores each pin's prefix, locality, leader and nodes. Package placement/pins
+//     encodes it. Every update is a compare-and-put.
 package catalog

@@ -72,7 +72,7 @@ func RecoveredPolicy(record, nodeCopy []byte) ([]byte, error) {
 // The caller deletes the spans, and then writes the records.
 func SoleMemberRecords(m Member, shards []shard.Descriptor) (obsolete []shard.Span, records []Record) {
 	obsolete = []shard.Span{router.NodeSpan(), router.DirectorySpan(), etcdURLsSpan(), operationSpan()}
-	for _, key := range [][]byte{homeKey(), counterKey(initialVoters)} {
+	for _, key := range [][]byte{homeKey(), pinsKey(), counterKey(initialVoters)} {
 		obsolete = append(obsolete, shard.Span{Start: key, End: append(key, 0)})
 	}
 	for _, d := range shards {

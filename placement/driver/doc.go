@@ -16,7 +16,7 @@
 // # What operators ask for
 //
 // Descriptors cannot say what an operator wants. That is recorded in the meta shard before the
-// first step: nodes' states, and operations on shards. A driver decides nothing before it has read
+// first step: nodes' states, operations on shards, and pins. A driver decides nothing before it has read
 // these records, because an apparently unneeded learner may have been requested. Nor does it before
 // it has the settings (Tuning.Unread). It also records how operations end.
 //

@@ -10,6 +10,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/require"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/crossing"
+	"github.com/kiloraft/kiloraft/placement/pins"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -100,6 +101,7 @@ type Driver struct {
 	shards      shardTable
 	operations  map[shard.ID]*runningOperation
 	merges      []*runningMerge
+	pins        *pins.Set
 	recordsRead recordsRead
 	roster      rosterState
 	cleaning    cleaning
@@ -249,7 +251,7 @@ func (d *Driver) reset() {
 	d.recordsRead, d.initial = recordsRead{}, initialShards{}
 	d.roster = rosterState{absent: d.roster.absent}
 	d.home, d.gatherer = homeState{}, placement.Gatherer{}
-	d.crossings = crossingsState{}
+	d.crossings, d.pins = crossingsState{}, nil
 	d.summary.Store(nil)
 	d.plan, d.deferred = nil, nil
 	d.merges, d.deciding = nil, false
@@ -314,7 +316,7 @@ func (d *Driver) decide() {
 	}
 	d.removeEmptyNodes(now)
 	d.advanceRoster()
-	d.publishSummary(now)
+	d.publishSummary(v.Shards, now)
 }
 
 // decideWithin arranges for a decision after pause, unless one is arranged.
@@ -372,6 +374,7 @@ func (d *Driver) view(now time.Duration) placement.View {
 		Home:                 d.home.stored.Nodes,
 		NearOracle:           d.leaderPolicy() != placement.LeadersAny,
 		Gather:               d.gatherer.Active(),
+		Pins:                 d.pins,
 	}
 	d.shards.linkNeighbours()
 	d.countMergeableTime(&v.Merging, now)

@@ -424,7 +424,7 @@ func TestANodeIsNotDrainedWhileALeaderMovesToIt(t *testing.T) {
 	node := shard.NodeID(i + 1)
 	d.shards.sorted[1].InFlight = &placement.Step{Kind: placement.TransferLeader, Node: node}
 	d.nodes.get(node).record.State = shard.Draining
-	if d.publishSummary(w.env.Now()); d.Summary().Nodes[i].Leaders != 1 {
+	if d.publishSummary(nil, w.env.Now()); d.Summary().Nodes[i].Leaders != 1 {
 		t.Errorf("%+v", d.Summary().Nodes[i])
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/placement/pins"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -19,7 +20,7 @@ type recordsRead struct {
 	version  uint64 // Cluster.RecordsVersion before the last read; 0: that failed
 }
 
-// readRecords reads nodes' states and operations, and decides anew if they have changed.
+// readRecords reads nodes' states, operations and pins, and decides anew if they have changed.
 func (d *Driver) readRecords() { d.readRecordsFrom(confirmedRecords{d.records, d.rosterRecords}) }
 
 // confirmedRecords reads the records of PolledRecords linearizably.
@@ -75,12 +76,15 @@ func (d *Driver) readRecordsFrom(source PolledRecords) {
 					end(nil, err)
 					return
 				}
-				d.readOnce(run, func(err error) {
-					end(func() bool {
-						changed := d.updateNodes(nodes)
-						changed = d.roster.update(roster) || changed
-						return d.updateOperations(ops) || changed
-					}, err)
+				source.ReadPins(func(set *pins.Set, pinsErr error) {
+					d.readOnce(run, func(err error) {
+						end(func() bool {
+							changed := d.updateNodes(nodes)
+							changed = d.roster.update(roster) || changed
+							changed = d.updatePins(set) || changed
+							return d.updateOperations(ops) || changed
+						}, cmp.Or(pinsErr, err))
+					})
 				})
 			})
 		})
@@ -94,6 +98,14 @@ func (d *Driver) readOnce(run uint64, done func(error)) {
 			d.readCrossings(run, func(err error) { done(cmp.Or(initialErr, homeErr, err)) })
 		})
 	})
+}
+
+// updatePins reports whether the pins have changed. An equal set does not replace the one that shards have cached.
+func (d *Driver) updatePins(set *pins.Set) (changed bool) {
+	if changed = !set.Equal(d.pins); changed {
+		d.pins, d.poll.nextFull = set, true
+	}
+	return changed
 }
 
 // updateNodes processes the nodes' records and reports whether a state has changed.

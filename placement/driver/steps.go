@@ -119,7 +119,8 @@ func (d *Driver) endStep(s *shardState, after shard.Descriptor, err error) {
 	if d.plan.WaitsForLearners(&s.Shard) {
 		d.pollWithin(catchUpPollInterval)
 	}
-	if st.SplitReason == placement.SplitInitially { // the next wave waits for the children's leaders
+	if st.SplitReason == placement.SplitInitially || st.SplitReason == placement.SplitByPin {
+		// The next wave, or the moves, wait for the children's leaders.
 		d.poll.nextFull = true
 		d.pollWithin(catchUpPollInterval)
 	}

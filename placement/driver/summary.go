@@ -26,6 +26,8 @@ type Summary struct {
 	Home []shard.NodeID
 	// GatheredOn is the node that leads the only shard, or those that write much, with the meta shard; 0: none.
 	GatheredOn shard.NodeID
+	// Pins has the status of each pin, in order of prefix.
+	Pins []placement.PinStatus
 }
 
 // NodeSummary is what a driver knows of a node.
@@ -61,8 +63,9 @@ type OperationStatus struct {
 // Summary returns the latest summary, or nil while the driver is stopped or has not decided yet.
 func (d *Driver) Summary() *Summary { return d.summary.Load() }
 
-func (d *Driver) publishSummary(now time.Duration) {
+func (d *Driver) publishSummary(shards []*placement.Shard, now time.Duration) {
 	summary := &Summary{Term: d.leadership.term, Tuning: d.tuning, InitialShards: d.initial.wanted, GatheredOn: d.gatheredOn}
+	summary.Pins = d.plan.PinStatuses(shards)
 	if d.plan.HasHome() {
 		summary.Home = d.home.stored.Nodes
 	}

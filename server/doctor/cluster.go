@@ -142,6 +142,9 @@ func checkBalance(s *clusterState) (found []Finding) {
 			if !n.GetLive() || n.GetState() != shard.Serving.String() || kind.leaders && n.GetSlowSeconds() > 0 {
 				continue
 			}
+			if s.isPinned(n.GetId()) {
+				continue
+			}
 			if home := s.now.GetHome(); len(home) > 0 && slices.Contains(home, n.GetId()) != kind.leaders {
 				continue // only nodes at home lead, and they may have more replicas for that
 			}

@@ -39,7 +39,8 @@ type clusterState struct {
 	callers         []*pb.CallerRow
 	placementRuns   bool
 	explanations    map[uint64]string // by placement, of the shards that need something
-	metaShardErrors []string          // different errors of requests to the meta shard
+	pins            []*pb.PinInfo
+	metaShardErrors []string // different errors of requests to the meta shard
 	plaintext       bool
 }
 
@@ -82,6 +83,7 @@ func (s *clusterState) readMetaShard(ctx context.Context, cfg Config) {
 	reads.Go(func() {
 		r, err := cfg.Cluster.ExplainPlacement(ctx, 0, 0)
 		s.placementRuns, s.explanations, errs[2] = r.GetRunning(), map[uint64]string{}, err
+		s.pins = r.GetPins()
 		for _, note := range r.GetShards() {
 			s.explanations[note.GetId()] = note.GetText()
 		}

@@ -49,6 +49,7 @@ var rules = []rule{
 	checkJointConfigurations,
 	checkOperations,
 	checkPlacementWorks,
+	checkPins,
 	checkMetaShardAnswers,
 	checkSettings,
 	eachLiveNode(checkSnapshotQueue),
@@ -75,7 +76,7 @@ type rule func(*clusterState) []Finding
 // Finding is a problem of the cluster, or a hint.
 type Finding struct {
 	Severity     Severity
-	About        string // "node 3", "shard 7", "operation 4", "backup", "restore", "standby", "cluster", or a limit's target
+	About        string // "node 3", "shard 7", "operation 4", "backup", "restore", "standby", "cluster", or the target of a limit or pin
 	What         string
 	SinceSeconds uint64 // 0: unknown
 	Doing        string // what happens automatically

@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -85,6 +86,10 @@ func TestChecks(t *testing.T) {
 		leader.Progress = []*pb.MemberProgress{{Replica: 2, Snapshot: waiting}}
 		node(f, 1).AvailableBytes, node(f, 2).AvailableBytes = 90<<30, 90<<30
 	}
+	pin := func(unmet uint64, obstacle string) *pb.PinInfo {
+		return &pb.PinInfo{Pin: &pb.Pin{Prefix: []byte("a/"), Nodes: []uint64{4, 5, 6}}, Known: true, Shards: 3,
+			UnmetShards: unmet, Obstacle: obstacle}
+	}
 	var advice []string
 	defer func() { checkAdviceFile(t, advice) }()
 	for _, c := range []struct {
@@ -92,6 +97,11 @@ func TestChecks(t *testing.T) {
 		change func(*clusterState)
 		want   []string // for each finding "severity about|part of its text|another part"
 	}{
+		{"pins", func(f *clusterState) { f.pins = []*pb.PinInfo{pin(0, ""), pin(1, ""), pin(2, "node 6 is dead")} },
+			[]string{`warning prefix "a/"|its pin to nodes 4, 5, 6 is not met by 2 of 3 shards: node 6 is dead`,
+				`note prefix "a/"|placement is moving them`}},
+		{"many pins", func(f *clusterState) { f.pins = slices.Repeat([]*pb.PinInfo{pin(1, "node 6 is dead")}, 100) },
+			append(slices.Repeat([]string{`warning prefix "a/"`}, pinFindingsMax), "warning cluster|90 more pins")},
 		{"nothing", func(*clusterState) {}, nil},
 		{"a shard that just fits on the disks", func(f *clusterState) { snapshot(f, 59<<30, false) }, nil},
 		{"a shard that is too large for a disk", func(f *clusterState) { snapshot(f, 60<<30, false) },

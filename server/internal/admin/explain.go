@@ -7,6 +7,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/node"
+	"github.com/kiloraft/kiloraft/placement/pins"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -38,7 +39,7 @@ func (s *Service) ExplainPlacement(ctx context.Context, q *pb.ExplainPlacementRe
 	}
 	r := &pb.ExplainPlacementResponse{Lines: lines, Running: v.placement() != nil}
 	if q.Shard == 0 && q.Node == 0 {
-		r.Shards = v.placement().GetShards()
+		r.Shards, r.Pins = v.placement().GetShards(), v.placement().GetPins()
 	}
 	return r, nil
 }
@@ -53,6 +54,12 @@ func (v *clusterView) explainAll() []string {
 	var lines []string
 	if p.Paused {
 		lines = append(lines, "placement is paused: only operations that you start manually run; run `kiloraft placement resume`")
+	}
+	for _, info := range p.Pins {
+		if info.UnmetShards > 0 {
+			subject := pins.FromProto(info.Pin).Subject()
+			lines = append(lines, fmt.Sprintf("the pin of %s is %s", subject, pins.StatusText(info)))
+		}
 	}
 	for _, note := range p.Shards {
 		lines = append(lines, fmt.Sprintf("shard %d: %s", note.Id, note.Text))

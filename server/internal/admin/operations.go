@@ -260,6 +260,9 @@ func (s *Service) refuseUndo(ctx context.Context, id uint64) error {
 // node from the cluster.
 func (s *Service) DecommissionNode(ctx context.Context, q *pb.DecommissionNodeRequest) (*pb.OperationResponse, error) {
 	v, err := s.view(ctx, allShards)
+	if err == nil {
+		err = s.checkNotPinned(ctx, v, q.Node)
+	}
 	switch {
 	case err != nil:
 	case slices.Contains(v.shrinking, q.Node): // the call joins that operation

@@ -13,6 +13,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/placement/pins"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -77,6 +78,7 @@ func scatterShards(
 // descriptor does not decode.
 func (v *clusterView) placementView() placement.View {
 	out := placement.View{Nodes: v.placementNodes(), Paused: v.placement().GetPaused()}
+	out.Pins, _ = pins.FromInfos(v.placement().GetPins()) // placement reports only valid ones
 	for _, sh := range v.shards() {
 		d, err := api.ToDescriptor(sh.Descriptor_)
 		if err != nil {

@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/placement/pins"
 )
 
 // About is what an event concerns, for a caller that has no request to show.
@@ -113,7 +114,7 @@ func (a *about) takeMemberID(id uint64) (node uint64) {
 	return node
 }
 
-// takeLimit takes the target of a request about a limit, and the bounds that it names.
+// takeLimit takes the target of a request about a limit or a pin, and the bounds or nodes that it names.
 func (a *about) takeLimit(request any) {
 	switch q := request.(type) {
 	case *pb.SetLimitRequest:
@@ -126,6 +127,11 @@ func (a *about) takeLimit(request any) {
 		a.Prefix, a.User, a.SetTo = text(q.Prefix), text(q.User), strings.Join(bounds, " ")
 	case *pb.RemoveLimitRequest:
 		a.Prefix, a.User = text(q.Prefix), text(q.User)
+	case *pb.SetPinRequest:
+		pin := pins.FromProto(q.Pin)
+		a.Prefix, a.SetTo = text(pin.Prefix), text(pin.Where())
+	case *pb.RemovePinRequest:
+		a.Prefix = text(q.Prefix)
 	case *pb.ImportLimitsRequest:
 		a.Limits = len(q.Limits)
 	}

@@ -33,6 +33,7 @@ var Table = map[string]Rule{
 	pb.Cluster_History_FullMethodName:          Clients | RootUser | UnlessInsecure | WhileFounding,
 	pb.Cluster_ListOperations_FullMethodName:   Clients | RootUser | UnlessInsecure | WhileFounding,
 	pb.Cluster_ExplainPlacement_FullMethodName: Clients | RootUser | UnlessInsecure | WhileFounding,
+	pb.Cluster_ListPins_FullMethodName:         Clients | RootUser | UnlessInsecure | WhileFounding,
 	// These show keys, or parts of them.
 	pb.Cluster_InspectKey_FullMethodName: Clients | RootUser | WhileFounding,
 	pb.Cluster_Usage_FullMethodName:      Clients | AnyUser | WhileFounding,
@@ -54,6 +55,8 @@ var Table = map[string]Rule{
 	pb.Admin_SetSetting_FullMethodName:       Admins,
 	pb.Admin_SetLimit_FullMethodName:         Admins,
 	pb.Admin_RemoveLimit_FullMethodName:      Admins,
+	pb.Admin_SetPin_FullMethodName:           Admins,
+	pb.Admin_RemovePin_FullMethodName:        Admins,
 	pb.Admin_CheckShard_FullMethodName:       Admins,
 	pb.Admin_SplitShard_FullMethodName:       Admins,
 	pb.Admin_MergeShards_FullMethodName:      Admins,

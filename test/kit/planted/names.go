@@ -238,6 +238,12 @@ const (
 	LastNotMax                  Bug = "last-not-max: right's last revision is ignored"
 	AbsorbedBySpan              Bug = "absorbed-by-span: a late parent absorbs its child"
 	DirectoryNotCleaned         Bug = "no-sweep: absorbed shards stay in the directory"
+	PinIgnoresZones             Bug = "pin-ignores-zones: a pin outweighs the survival of a zone"
+	PinBlocksRepair             Bug = "pin-blocks-repair: only pinned nodes replace a dead one"
+	PinBlocksDrain              Bug = "pin-blocks-drain: a pinned leader stays on a draining node"
+	PinnedLeaderBalanced        Bug = "pinned-leader-balanced: balancing takes a leader from its pin"
+	PinBoundaryMerged           Bug = "pin-boundary-merged: a merge crosses the end of a pinned prefix"
+	PinFillsDisk                Bug = "pin-fills-disk: a node that is low on space pulls replicas"
 	SecondShareDropped          Bug = "second-share-dropped: taken for a repetition"
 	SpansOverlap                Bug = "spans-overlap: keys are located twice"
 	QuietWatchCompacted         Bug = "quiet-watch-compacted: it resumes below the threshold"
@@ -431,6 +437,7 @@ func Bugs() []Bug {
 		DirectoryNotCleaned,
 		AddWraps, AddRepeatedOnLatest, AddDropsLease, AddAttachesKey, FailedAddKeepsWrites, FailedAddOfPartIgnored,
 		PartWritesBesideFailedAdd, FenceOmitsFailedAdd, AddFailsInIdleList, LargeRetryOmitsFailedAdd, AddsConflict, AddUnread,
+		PinIgnoresZones, PinBlocksRepair, PinBlocksDrain, PinnedLeaderBalanced, PinBoundaryMerged, PinFillsDisk,
 		SweepAborted, CursorIgnored, FreedBeforeStep, WaitRestarted, LeasedKeyFree,
 		OpenEndAsKey, EtcdPrevKV, EtcdNestedTxn, LockUnchecked, ChargedBeforeCheck,
 		RoleByHeader, WatchSurvives, TokenOutlivesPassword, CacheBeforeBucket,

@@ -7,7 +7,9 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/backup/restore"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
 	"github.com/kiloraft/kiloraft/internal/words"
+	"github.com/kiloraft/kiloraft/placement/pins"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -21,6 +23,11 @@ type everythingRecord struct {
 	Limits          int            `json:"limits"`
 	AuthEnabled     bool           `json:"auth_enabled"`
 	AlreadyDone     bool           `json:"already_done"` // by an earlier run
+	DroppedPins     []string       `json:"dropped_pins"` // the commands that would set them
+}
+
+func pinCommands(dropped []*pins.Pin) []string {
+	return output.ConvertAll(dropped, (*pins.Pin).Command)
 }
 
 func (r *restoreRun) restoreEverything(ctx context.Context, config restore.Config) error {
@@ -45,7 +52,8 @@ func (r *restoreRun) printEverything(result restore.Result, err error) error {
 		return r.explainUnfinished(err, false, "")
 	}
 	record := everythingRecord{restoreRecord: r.record(result.Point, result.Keys, result.Bytes), ClusterRevision: result.FirstRevision,
-		Leases: result.Leases, Users: result.Users, Roles: result.Roles, Limits: result.Limits, AuthEnabled: result.AuthEnabled, AlreadyDone: result.AlreadyDone}
+		Leases: result.Leases, Users: result.Users, Roles: result.Roles, Limits: result.Limits, AuthEnabled: result.AuthEnabled, AlreadyDone: result.AlreadyDone,
+		DroppedPins: pinCommands(result.DroppedPins)}
 	switch {
 	case record.AlreadyDone:
 		return r.PrintLine(record, "this cluster was already restored to %s; nothing was changed", pointText(result.Point))

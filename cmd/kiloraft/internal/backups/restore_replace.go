@@ -13,15 +13,16 @@ import (
 // replaceRecord is the JSON output of `restore --replace`.
 type replaceRecord struct {
 	restoreRecord
-	Written       int64 `json:"written"` // were absent
-	Changed       int64 `json:"changed"` // had another value or lease
-	Deleted       int64 `json:"deleted"` // are not in the backup
-	LeasesGranted int   `json:"leases_granted"`
-	LeasesRevoked int   `json:"leases_revoked"`
-	UserChanges   int   `json:"user_changes"` // of users, roles and their rights
-	Settings      int   `json:"settings_changed"`
-	Limits        int   `json:"limits_changed"`
-	AuthEnabled   bool  `json:"auth_enabled"`
+	Written       int64    `json:"written"` // were absent
+	Changed       int64    `json:"changed"` // had another value or lease
+	Deleted       int64    `json:"deleted"` // are not in the backup
+	LeasesGranted int      `json:"leases_granted"`
+	LeasesRevoked int      `json:"leases_revoked"`
+	UserChanges   int      `json:"user_changes"` // of users, roles and their rights
+	Settings      int      `json:"settings_changed"`
+	Limits        int      `json:"limits_changed"`
+	AuthEnabled   bool     `json:"auth_enabled"`
+	DroppedPins   []string `json:"dropped_pins"` // the commands that would set them
 }
 
 // replace restores everything by puts.
@@ -41,7 +42,7 @@ func (r *restoreRun) replace(ctx context.Context, config restore.Config) error {
 	}
 	record := replaceRecord{r.record(result.Point, result.Keys, result.Bytes),
 		result.Written, result.Changed, result.Deleted, result.Granted, result.Revoked,
-		result.UserChanges, result.Settings, result.Limits, result.AuthEnabled}
+		result.UserChanges, result.Settings, result.Limits, result.AuthEnabled, pinCommands(result.DroppedPins)}
 	text := fmt.Sprintf("restored revision %d, with %s\n", result.Revision, words.Plural(result.Keys, "key"))
 	if record.DryRun {
 		text = fmt.Sprintf("would restore %s, with %s\n", pointText(result.Point), words.Plural(result.Keys, "key"))

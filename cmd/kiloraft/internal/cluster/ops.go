@@ -271,18 +271,26 @@ func (c *changeRecord) text() string {
 	return text
 }
 
-// printForecast prints what a command would do without --dry-run.
-func printForecast(cc *cli.Context, f *kiloraftpb.Forecast) error {
+func newForecastRecord(f *kiloraftpb.Forecast) forecastRecord {
 	r := forecastRecord{DryRun: true, Changes: output.ConvertAll(f.GetChanges(), newChangeRecord), Waits: append([]string{}, f.GetWaits()...)}
 	for _, c := range r.Changes {
 		r.Bytes += c.Bytes
 	}
-	var b strings.Builder
+	return r
+}
+
+// printForecast prints what a command would do without --dry-run.
+func printForecast(cc *cli.Context, f *kiloraftpb.Forecast) error {
+	r, first := newForecastRecord(f), "dry run: nothing was changed; the command would\n"
 	if len(r.Changes) == 0 {
-		b.WriteString("dry run: there is nothing to do\n")
-	} else {
-		b.WriteString("dry run: nothing was changed; the command would\n")
+		first = "dry run: there is nothing to do\n"
 	}
+	return cc.PrintText(r, first+r.details())
+}
+
+// details returns a line for each change and each wait, and the total.
+func (r *forecastRecord) details() string {
+	var b strings.Builder
 	for _, c := range r.Changes {
 		b.WriteString("  " + c.text() + "\n")
 	}
@@ -292,5 +300,5 @@ func printForecast(cc *cli.Context, f *kiloraftpb.Forecast) error {
 	if len(r.Changes) > 1 && r.Bytes > 0 {
 		fmt.Fprintf(&b, "it would copy about %s in total\n", words.Size(r.Bytes))
 	}
-	return cc.PrintText(r, b.String())
+	return b.String()
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
+	"github.com/kiloraft/kiloraft/shard"
 )
 
 func shardMoveCommand(cc *cli.Context) *cobra.Command {
@@ -19,7 +20,7 @@ func shardMoveCommand(cc *cli.Context) *cobra.Command {
 		Long: "Move a shard replica to another node. The new replica is added and catches up before the old " +
 			"replica is removed. If the old replica is the leader, leadership is transferred first. The shard " +
 			"remains available throughout.\n\n" +
-			"The replica is not pinned to its new node: " + replicasMoveText + "." + waitHelp,
+			"The replica is not pinned to its new node: " + replicasMoveText + pinHelp + waitHelp,
 		Example: `  kiloraft shard move 2 --from 3 --to 4
   kiloraft shard move --key hello --from 1 --to 4 --dry-run`,
 	}, true, true)
@@ -83,8 +84,9 @@ func changeReplicasCommand(cc *cli.Context, cmd *cobra.Command, removes, adds bo
 		if err := finishOperation(ctx, cc, c, response, *dryRun, replicasChangedText(id, source, target)); err != nil || *dryRun || !removes || !adds {
 			return err
 		}
-		if _, replicas := rebalancing(ctx, c); replicas {
-			cc.PrintMessage("note: %s", replicasMoveText)
+		change := manualChange{s.GetDescriptor_(), shard.NodeID(source), shard.NodeID(target)}
+		if note := rebalancingNote(ctx, c, change); note != "" {
+			cc.PrintMessage("note: %s", note)
 		}
 		return nil
 	})
@@ -116,7 +118,7 @@ func shardTransferLeaderCommand(cc *cli.Context) *cobra.Command {
 		Short: "Transfer a shard's leadership to another node",
 		Long: "Transfer a shard's leadership to its replica on another node, and wait until that replica becomes " +
 			"the leader.\n\n" +
-			"The leader is not pinned to its new node: " + leadersMoveText + ".",
+			"The leader is not pinned to its new node: " + leadersMoveText + pinHelp,
 		Example: `  kiloraft shard transfer-leader 2 --to 3
   kiloraft shard transfer-leader --key hello --to 1`,
 	}
@@ -139,16 +141,16 @@ func shardTransferLeaderCommand(cc *cli.Context) *cobra.Command {
 		case *dryRun:
 			return printForecast(cc, response.GetForecast())
 		}
-		mayMove, _ := rebalancing(ctx, c)
-		if mayMove {
-			defer cc.PrintMessage("note: %s", leadersMoveText)
+		note := rebalancingNote(ctx, c, manualChange{before: s.GetDescriptor_(), target: shard.NodeID(*target)})
+		if note != "" {
+			defer cc.PrintMessage("note: %s", note)
 		}
 		record := struct {
 			ID      uint64 `json:"id"`
 			Leader  uint64 `json:"leader"`
 			Term    uint64 `json:"term"`
 			MayMove bool   `json:"may_move_again"` // placement balances leaders
-		}{id, response.GetLeaderNode(), response.GetTerm(), mayMove}
+		}{id, response.GetLeaderNode(), response.GetTerm(), note != ""}
 		return cc.PrintLine(record, "node %d leads shard %d in term %d", record.Leader, record.ID, record.Term)
 	})
 	return cmd

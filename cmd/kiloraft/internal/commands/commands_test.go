@@ -143,7 +143,7 @@ func TestWrongUsage(t *testing.T) {
 		{"ops show", "ID is missing"},
 		{"ops show x", "is not an operation ID"},
 		{"ops cancel 0", "is not an operation ID"},
-		{"placement", "a subcommand is missing: pause, resume or explain"},
+		{"placement", "a subcommand is missing: pin, unpin, pins, pause, resume or explain"},
 		{"placement pause 1", "one argument too many"},
 		{"placement explain --shard 1 --node 2", "not both"},
 		{"placement explain --shard 1 --key a", "only one of them"},

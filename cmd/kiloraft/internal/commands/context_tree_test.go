@@ -51,6 +51,7 @@ var arguments = map[string]string{
 	"shard move": "2 --from 1 --to 2", "shard add-replica": "2 --to 1", "shard remove-replica": "2 --from 1",
 	"shard transfer-leader": "2 --to 1", "settings get": "log.level", "settings set": "log.level info",
 	"limit set": "k --keys 1", "limit remove": "k",
+	"placement pin": "--prefix k --nodes 1", "placement unpin": "--prefix k",
 	"user add": "u:password", "user passwd": "u --new-user-password x", "user delete": "u", "user show": "u",
 	"user grant-role": "u r", "user revoke-role": "u r", "role add": "r", "role delete": "r", "role show": "r",
 	"role grant-permission": "r read k", "role revoke-permission": "r k",

@@ -1,0 +1,25 @@
+package catalog
+
+import (
+	"testing"
+
+	"github.com/kiloraft/kiloraft/placement/pins"
+	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/goldentest"
+)
+
+func TestFormatOfPins(t *testing.T) {
+	s := goldentest.NewSamples(t, "v15_pins", *update)
+	set, _ := pins.NewSet(&pins.Pin{Prefix: "a/", Nodes: []shard.NodeID{4, 5, 300}, Leader: 5},
+		&pins.Pin{Prefix: "eu/", Locality: "region=eu"})
+	s.Bytes("key", pinsKey())
+	for _, sample := range []struct {
+		name string
+		set  *pins.Set
+	}{{"two pins", set}, {"none", nil}} {
+		if got, err := decodePins(s.Bytes(sample.name, encodePins(sample.set))); err != nil || !got.Equal(sample.set) {
+			t.Errorf("%s: decoded %v, %v", sample.name, got.All(), err)
+		}
+	}
+	s.Check()
+}
