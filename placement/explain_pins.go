@@ -245,8 +245,8 @@ func (p *Plan) pinText(s *Shard, blocked bool) string {
 	return text + "; the shard is on its way"
 }
 
-// whyPinSeparates returns which pin needs the boundary between two shards, or "".
-func (p *Plan) whyPinSeparates(pair *Pair) string {
+// WhyPinSeparates returns which pin needs the boundary between two shards, or "".
+func (p *Plan) WhyPinSeparates(pair *Pair) string {
 	span := spanTogether(pair.Left, pair.Right)
 	if _, inside := p.pins.Locate(span); len(inside) == 0 {
 		return ""

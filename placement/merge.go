@@ -172,7 +172,7 @@ func (p *Plan) MergeRefusal(pair *Pair) string {
 	if p.merging.Standby {
 		return "not while the cluster is a standby"
 	}
-	if why := p.whyPinSeparates(pair); why != "" {
+	if why := p.WhyPinSeparates(pair); why != "" {
 		return why
 	}
 	for _, s := range pair.Shards() {

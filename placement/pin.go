@@ -296,6 +296,9 @@ func (p *Plan) pinnedLeader(s *Shard) *nodeStats {
 	return pin.leader
 }
 
+// HasPinnedLeader reports whether a pin decides which of a shard's voters leads it.
+func (p *Plan) HasPinnedLeader(s *Shard) bool { return p.pinnedLeader(s) != nil }
+
 // leadersToPins decides and begins the transfers to pinned leaders.
 func (p *Plan) leadersToPins(pinned []*Shard, decided map[shard.ID]bool) (steps []Step) {
 	for _, s := range pinned {

@@ -225,6 +225,35 @@ func TestScatterKeepsAPin(t *testing.T) {
 	}
 }
 
+func TestScatterTakesNoReplicaOffItsPin(t *testing.T) {
+	v := parseView(t, `nodes 1 2 3:draining 4 5 6
+		pin b 1,2,3
+		pin d 1,2,4
+		pin ff 1,2,4
+		shard 2 leader=1 start=b end=c 1@1 2@2 3@3
+		shard 3 leader=1 start=c end=d 1@1 2@2 3@3
+		shard 4 leader=1 start=d end=e 1@1 2@2 3@3
+		shard 5 leader=1 start=e 1@1 2@2 3@4`)
+	p := NewPlan(v, Limits{})
+	for i, want := range []string{"it is pinned to node 3, which is draining", "", "",
+		"it has to be split at an end of a pinned prefix first"} {
+		if got := p.ScatterRefusal(v.Shards[i]); got != want {
+			t.Errorf("shard %d: got %q, want %q", i+2, got, want)
+		}
+	}
+}
+
+func TestAPinFillsNoDisk(t *testing.T) {
+	for free, moves := range map[int]bool{150: false, 500: true} {
+		v := parseView(t, fmt.Sprintf(`nodes 1 2 3:disk=%d/1000:store=%d 4
+			pin b 1,2,3
+			shard 2 leader=1 start=b end=c 1@1 2@2 3@4`, free, 950-free))
+		if steps := Decide(v, Limits{}); (len(steps) > 0) != moves {
+			t.Errorf("with %d of 1000 GiB free: %v", free, steps)
+		}
+	}
+}
+
 // BenchmarkRoundWithPins measures what a driver asks of a plan in each round, for 10,000 shards at rest. Compare each
 // case with "none" of the same cluster.
 func BenchmarkRoundWithPins(b *testing.B) {

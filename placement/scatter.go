@@ -54,12 +54,17 @@ func (p *Plan) ScatterRefusal(s *Shard) string {
 		return "its replicas are being changed"
 	case !need.none():
 		return "it has voters to add or replace first"
+	case len(p.pinBoundaries(s)) > 0:
+		return "it has to be split at an end of a pinned prefix first"
 	case len(d.Replicas) > p.candidates:
 		return fmt.Sprintf("it has %d voters, but only %s", len(d.Replicas), servingText(p.candidates))
 	}
 	for _, r := range d.Replicas {
 		if !p.isLive(r.Node) {
 			return fmt.Sprintf("it has a voter on node %d, which is unreachable", r.Node)
+		}
+		if n := p.node(r.Node); p.pinOf(s).holds(n) > 0 && !n.isCandidate() { // Scatter would not choose it again
+			return fmt.Sprintf("it is pinned to node %d, which is %v", r.Node, n.state)
 		}
 	}
 	hosts := slices.DeleteFunc(p.nodesOf(d.Replicas), func(n *nodeStats) bool { return !n.isCandidate() })

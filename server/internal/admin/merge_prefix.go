@@ -52,7 +52,7 @@ func (p *prefixView) planMerges(
 	policy placement.MergePolicy, limited map[string]limits.Target,
 ) (r *pb.MergePrefixResponse, merges []catalog.Operation) {
 	f := p.newForecast()
-	f.Merging = policy
+	f.Merging, f.Pins = policy, p.pins
 	plan := placement.NewPlan(f.View, f.limits)
 	shards := p.ofPrefix(f.Shards)
 	r = &pb.MergePrefixResponse{Shards: uint64(len(shards))}
@@ -61,14 +61,16 @@ func (p *prefixView) planMerges(
 		left, right := shards[i-1], shards[i]
 		key := right.Descriptor.Span.Start
 		together += left.Bytes
-		stays := &pb.StayingBorder{Key: key[1:]}
+		pair, stays := placement.NewPair(left, right), &pb.StayingBorder{Key: key[1:]}
 		if target, found := limited[string(key)]; found {
 			stays.Reason = fmt.Sprintf("%v needs its own shards, because it has a limit", target)
+		} else if why := plan.WhyPinSeparates(pair); why != "" {
+			stays.Reason = why
 		} else if policy.SplitSize > 0 && together+right.Bytes > policy.SplitSize {
 			stays.Reason = fmt.Sprintf("a shard would be split again above %s (setting split.size)",
 				words.Size(policy.SplitSize))
 		} else {
-			stays.Reason, stays.Blocked = p.whyNotMerged(plan, placement.NewPair(left, right))
+			stays.Reason, stays.Blocked = p.whyNotMerged(plan, pair)
 		}
 		if stays.Reason != "" {
 			r.Staying, together = append(r.Staying, stays), 0

@@ -28,14 +28,16 @@ func (s *Service) ScatterPrefix(ctx context.Context, q *pb.PrefixRequest) (*pb.S
 
 func (p *prefixView) planScatter(intN func(int) int) (*pb.ScatterShardsResponse, []placement.ScatterTarget) {
 	whole := p.placementView()
-	shards := p.ofPrefix(whole.Shards)
-	r, targets := scatterShards(placement.NewPlan(whole, p.limits()), shards, intN)
+	whole.Pins = p.pins
+	shards, plan := p.ofPrefix(whole.Shards), placement.NewPlan(whole, p.limits())
+	freelyLed := slices.DeleteFunc(slices.Clone(shards), plan.HasPinnedLeader)
+	r, targets := scatterShards(plan, shards, intN)
 	now, planned := spreadOf(shards, nil), spreadOf(shards, targets)
 	switch {
 	case planned.replicas.isMoreEven(now.replicas):
 		return r, targets
 	case planned.leaders.isMoreEven(now.leaders): // placement moves leaders at any time, and that is no reason to copy
-		return r, leaderTargets(shards, targets, now.leaders, planned.leaders)
+		return r, leaderTargets(freelyLed, targets, now.leaders, planned.leaders)
 	}
 	return r, nil
 }

@@ -10,6 +10,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/placement/pins"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/listing"
@@ -56,6 +57,7 @@ type prefixView struct {
 	*clusterView
 	members    map[shard.ID]bool
 	operations map[shard.ID]*catalog.Operation // that run on these shards
+	pins       *pins.Set                       // as recorded: a placement driver that has just started reports none
 }
 
 func (s *Service) viewOfPrefix(ctx context.Context, prefix []byte) (*prefixView, error) {
@@ -68,19 +70,26 @@ func (s *Service) viewOfPrefix(ctx context.Context, prefix []byte) (*prefixView,
 	if err != nil {
 		return nil, err
 	}
+	pinned, err := await.Meta(ctx, s.cfg.Catalog.ReadPins)
+	if err != nil {
+		return nil, err
+	}
 	v, err := s.viewOfSpan(ctx, span)
 	if err != nil {
 		return nil, err
 	}
-	return v.newPrefixView(span, records)
+	return v.newPrefixView(span, records, pinned)
 }
 
-func (v *clusterView) newPrefixView(span shard.Span, records []catalog.Operation) (*prefixView, error) {
+func (v *clusterView) newPrefixView(
+	span shard.Span, records []catalog.Operation, pinned *pins.Set,
+) (*prefixView, error) {
 	shards, seamless := v.shardsOf(span)
 	if !seamless {
 		return nil, notReadyf("the shards of the prefix are changing, or their nodes are unreachable; try again")
 	}
-	p := &prefixView{clusterView: v, members: map[shard.ID]bool{}, operations: map[shard.ID]*catalog.Operation{}}
+	p := &prefixView{clusterView: v, pins: pinned,
+		members: map[shard.ID]bool{}, operations: map[shard.ID]*catalog.Operation{}}
 	for _, sh := range shards {
 		p.members[shard.ID(sh.Descriptor_.Id)] = true
 	}

@@ -4,11 +4,13 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/placement/pins"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -40,7 +42,7 @@ func newRowView(unreachable []uint64, voters ...[]uint64) *clusterView {
 func viewOfP(t *testing.T, v *clusterView, running ...catalog.Operation) *prefixView {
 	t.Helper()
 	span, _ := prefixSpan([]byte("p"))
-	p, err := v.newPrefixView(span, running)
+	p, err := v.newPrefixView(span, running, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,7 +53,7 @@ func TestAPrefixWithAGapIsRefused(t *testing.T) {
 	v := newRowView(nil, slices.Repeat([][]uint64{{1, 2, 3}}, 3)...)
 	v.reports[1].Replicas = slices.Delete(v.reports[1].Replicas, 1, 2)
 	span, _ := prefixSpan([]byte("p"))
-	if _, err := v.newPrefixView(span, nil); err == nil {
+	if _, err := v.newPrefixView(span, nil, nil); err == nil {
 		t.Error("no error")
 	}
 }
@@ -131,5 +133,48 @@ func TestUnevenLeadersOfAPrefixMoveNoReplicas(t *testing.T) {
 	}
 	if leaders := spreadOf(p.ofPrefix(p.placementView().Shards), targets).leaders; leaders.most() > 2 {
 		t.Errorf("the leaders are %v", leaders)
+	}
+}
+
+// withPin pins a prefix to nodes, and returns p. Placement has not reported the pin.
+func withPin(p *prefixView, prefix string, leader shard.NodeID, nodes ...shard.NodeID) *prefixView {
+	p.pins, _ = p.pins.With(&pins.Pin{Prefix: prefix, Nodes: nodes, Leader: leader})
+	return p
+}
+
+// The ends of a pin stay for good, so they must not count as blocked, whatever else is the matter with their shards.
+func TestTheMergeOfAPrefixKeepsTheEndsOfAPin(t *testing.T) {
+	row := slices.Repeat([][]uint64{{1, 2, 3}}, 3)
+	move := catalog.Operation{ID: 7, Shard: 3, Target: 4, State: catalog.OperationRunning}
+	for name, p := range map[string]*prefixView{
+		"at rest":        viewOfP(t, newRowView(nil, row...)),
+		"a move":         viewOfP(t, newRowView(nil, row...), move),
+		"a node is down": viewOfP(t, newRowView([]uint64{3}, row...)),
+	} {
+		r, merges := withPin(p, "p1", 0, 1, 2, 3).planMerges(placement.MergePolicy{}, nil)
+		isWrong := func(b *pb.StayingBorder) bool { return b.Blocked || !strings.Contains(b.Reason, `"p1" is pinned`) }
+		if len(merges) > 0 || len(r.Staying) != 2 || slices.ContainsFunc(r.Staying, isWrong) {
+			t.Errorf("%s: %v", name, r)
+		}
+	}
+	r, _ := withPin(viewOfP(t, newRowView(nil, row...)), "p", 0, 1, 2, 3).planMerges(placement.MergePolicy{}, nil)
+	if fmt.Sprintf("%s", r.Removable) != "[p2]" { // the first shard begins before the pin
+		t.Errorf("within a pin: %v", r)
+	}
+}
+
+func TestTheScatterOfAPrefixKeepsTheNodesAndTheLeaderOfAPin(t *testing.T) {
+	for name, row := range map[string][][]uint64{
+		"replicas move": slices.Repeat([][]uint64{{1, 2, 3}}, 6),
+		"leaders move":  {{4, 5, 6}, {1, 2, 3}, {1, 2, 3}, {1, 2, 3}, {4, 5, 6}, {4, 5, 6}},
+	} {
+		for seed := range uint64(20) {
+			p := withPin(viewOfP(t, newRowView(nil, row...)), "p1", 1, 1, 2, 3, 4, 5)
+			_, targets := p.planScatter(rand.New(rand.NewPCG(seed, 0)).IntN)
+			nodes := nodesByShard(targets)[3]
+			if len(targets) == 0 || (nodes != nil && (nodes[0] != 1 || slices.Contains(nodes, 6))) {
+				t.Errorf("%s, seed %d: %v", name, seed, targets)
+			}
+		}
 	}
 }

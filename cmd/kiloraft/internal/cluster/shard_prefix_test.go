@@ -103,6 +103,24 @@ func TestAPrefixIsSplitAndMergedOnce(t *testing.T) {
 	n.run("shard split 1 --middle").Fails(t, cli.ExitFailed, "meta shard")
 }
 
+func TestPrefixCommandsKeepAPin(t *testing.T) {
+	t.Parallel()
+	n := startRealNode(t, 0)
+	n.run("placement pin --prefix p/0 --nodes 1").Succeeds(t)
+	n.run("shard split --prefix p/0 --into 4").Succeeds(t, `split prefix "p/0" into 4 parts`)
+	n.run("shard split --prefix p/0 --into 4").Succeeds(t, "nothing to do")
+	for prefix, says := range map[string]bool{"p/": true, "p/0": true, "p/00": true, "p/1": false} {
+		r := n.run("shard scatter --prefix " + prefix)
+		if r.Succeeds(t, "nothing to do"); strings.Contains(r.Stderr, `prefix "p/0" is pinned to node 1`) != says {
+			t.Errorf("%s: %+v", prefix, r)
+		}
+	}
+	n.run("shard merge --prefix p/").Succeeds(t, `merged the 6 shards of prefix "p/" into 3`,
+		`the boundary at "p/0" stays: prefix "p/0" is pinned`, `the boundary at "p/1" stays: prefix "p/0" is pinned`)
+	n.run("shard merge --prefix p/").Succeeds(t, "nothing to do")
+	n.run("shard list --prefix p/0 -o json").HasJSON(t, `[{"start": "p/0", "end": "p/1"}]`)
+}
+
 func TestPrefixCommandsDuringAnUpgrade(t *testing.T) {
 	t.Parallel()
 	n := startRealNode(t, clusterversion.V14)

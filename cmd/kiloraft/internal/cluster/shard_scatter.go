@@ -11,6 +11,8 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/placement/pins"
+	"github.com/kiloraft/kiloraft/shard"
 )
 
 func shardScatterCommand(cc *cli.Context) *cobra.Command {
@@ -20,7 +22,8 @@ func shardScatterCommand(cc *cli.Context) *cobra.Command {
 		Long: "Choose new nodes for the replicas and leader of one shard, or of all user shards. Replicas are " +
 			"spread as widely as node localities allow, with data and load balanced across nodes. Within these " +
 			"constraints, nodes are chosen at random. Moving a replica copies its data to the new node.\n\n" +
-			"With --prefix, only the shards of that prefix move, and only if that spreads them more evenly." + waitHelp,
+			"With --prefix, only the shards of that prefix move, and only if that spreads them more evenly. " +
+			"Pinned shards move only among the nodes of their pin." + waitHelp,
 		Example: `  kiloraft shard scatter 2
   kiloraft shard scatter --dry-run
   kiloraft shard scatter --timeout 10m -o json`,
@@ -38,6 +41,9 @@ func shardScatterCommand(cc *cli.Context) *cobra.Command {
 		case prefix != nil:
 			request := &kiloraftpb.PrefixRequest{Prefix: prefix, DryRun: *dryRun}
 			response, err := connection.CallAdmin(ctx, c, kiloraftpb.AdminClient.ScatterPrefix, request)
+			if err == nil {
+				notePins(ctx, cc, c, prefix)
+			}
 			return response, explainOldNode(err)
 		}
 		id, err := selector.findID(ctx, c, args)
@@ -61,6 +67,21 @@ func shardScatterCommand(cc *cli.Context) *cobra.Command {
 		return waitForScatter(ctx, cc, c, response.GetOperations())
 	})
 	return cmd
+}
+
+// notePins names the pins that limit the scatter of a prefix. The command has begun its work, so an error is ignored.
+func notePins(ctx context.Context, cc *cli.Context, c *connection.Conn, prefix []byte) {
+	ctx, cancel := context.WithTimeout(ctx, rebalancingTimeout)
+	defer cancel()
+	request := &kiloraftpb.ListPinsRequest{WithoutStatus: true}
+	set, _ := pins.FromResponse(connection.CallCluster(ctx, c, kiloraftpb.ClusterClient.ListPins, request))
+	named := map[int]bool{}
+	set.Parts((&pins.Pin{Prefix: string(prefix)}).Span(), func(i int, _ shard.Span) {
+		if pin := set.All()[i]; !named[i] {
+			named[i] = true
+			fmt.Fprintf(cc.Stderr, "%s is pinned to %s, and its shards stay there\n", pin.Subject(), pin.Where())
+		}
+	})
 }
 
 // waitForScatter waits until all operations have ended, and prints them. It fails if one of
