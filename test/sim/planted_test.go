@@ -329,7 +329,7 @@ var pendingBugs = map[planted.Bug]string{
 	planted.LeaseKeysUnchecked:          "likewise",
 	planted.LeaseEndsInRestore:          "runs import no leases; replica/lessor's tests cover it",
 	planted.DirectoryNotCleaned:         "placement/driver's tests cover it",
-	planted.PinFillsDisk:                "placement's transcripts cover it",
+	planted.PinFillsDisk:                "placement's tests cover it",
 	planted.GatewayAsNode:               "runs have no HTTP; server's tests cover it",
 	planted.CrossSitePut:                "runs have no HTTP; server/internal/httpport's tests cover it",
 	planted.ReboundHost:                 "likewise",

@@ -1,0 +1,14 @@
+//go:build planted
+
+package placement
+
+import (
+	"testing"
+
+	"github.com/kiloraft/kiloraft/test/kit/planted"
+	"github.com/kiloraft/kiloraft/test/kit/planted/plantedtest"
+)
+
+func TestPlantedBugs(t *testing.T) {
+	plantedtest.AllFail(t, []plantedtest.Case{{Bug: planted.PinFillsDisk, Test: TestAPinFillsNoDisk}})
+}
