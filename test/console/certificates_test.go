@@ -7,14 +7,14 @@ import (
 	"testing"
 
 	"github.com/chromedp/chromedp"
+
+	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
 // TestCertificates opens a node with mutual TLS and users in browsers that have a client certificate.
 func TestCertificates(t *testing.T) {
 	for _, name := range []string{"openssl", "certutil", "pk12util"} {
-		if _, err := exec.LookPath(name); err != nil {
-			t.Skipf("%v (on Debian: apt-get install openssl libnss3-tools)", err)
-		}
+		cputest.NeedTool(t, name)
 	}
 	dir := t.TempDir()
 	in := func(name string) string { return filepath.Join(dir, name) }
