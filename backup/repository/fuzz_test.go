@@ -19,6 +19,7 @@ func FuzzPayloads(f *testing.F) {
 		_, _ = fromPayload("", payload, decodeShards)
 		_, _ = fromPayload("", payload, decodeLeases)
 		_, _ = fromPayload("", payload, decodeLimits)
+		_, _ = fromPayload("", payload, decodePins)
 		_, _ = fromPayload("", payload, decodeOverflow)
 		if events, err := fromPayload("", payload, decodeEvents); err == nil && slices.Contains(events.witnessed, nil) {
 			t.Error("an events file names nothing")

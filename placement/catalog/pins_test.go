@@ -23,3 +23,16 @@ func TestFormatOfPins(t *testing.T) {
 	}
 	s.Check()
 }
+
+func FuzzDecodePins(f *testing.F) {
+	set, _ := pins.NewSet(&pins.Pin{Prefix: "a/", Nodes: []shard.NodeID{4, 5, 300}, Leader: 5},
+		&pins.Pin{Prefix: "a/\xff", Locality: "region=eu"})
+	f.Add(encodePins(set))
+	f.Add([]byte{pinsFormat, 0xff, 0xff, 0xff, 0xff, 0x0f})
+	f.Fuzz(func(t *testing.T, value []byte) {
+		set, err := decodePins(value)
+		if again, againErr := decodePins(encodePins(set)); err == nil && (againErr != nil || !again.Equal(set)) {
+			t.Fatalf("%v becomes %v, %v", set.All(), again.All(), againErr)
+		}
+	})
+}

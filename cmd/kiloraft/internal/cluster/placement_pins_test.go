@@ -66,3 +66,13 @@ func TestANoteHasTheCommandThatPinsAChange(t *testing.T) {
 		}
 	}
 }
+
+func FuzzParsePin(f *testing.F) {
+	f.Add("6 4 5", "", uint64(6))
+	f.Add("", "region=eu, zone=a", uint64(0))
+	f.Fuzz(func(t *testing.T, nodes, locality string, leader uint64) {
+		if pin, err := parsePin("a/", strings.Fields(nodes), locality, leader); err == nil && pin.Check() != nil {
+			t.Fatalf("%+v is accepted: %v", pin, pin.Check())
+		}
+	})
+}
