@@ -195,7 +195,7 @@ func gapsInHistoryAreShown(b *tab) {
 		Cluster: &pb.Series{ReadsPerSecond: []float32{500, none, 900, 41_203}},
 	})
 	b.visit("overview")
-	b.awaitText("Reads ≥ 41.2k", "Totals are incomplete here (node 2: not answering)")
+	b.awaitText("Reads ≥ 41.2k", "Totals are incomplete here (node 2: unreachable)")
 	b.inspectBoth("gaps")
 	evaluate[bool](b, `!document.querySelector('.plot').focus()`)
 	run(b, chromedp.KeyEvent(kb.ArrowLeft))
