@@ -25,16 +25,16 @@ func Acknowledgements(frame []byte, each func(Acknowledgement)) error {
 			return err
 		}
 		frame = rest
-		if !e.isRaft() || e.msg.Reject {
+		if !e.isRaft() || e.msg.GetReject() {
 			continue
 		}
-		a := Acknowledgement{Shard: e.shard, Replica: e.from, Term: e.msg.Term}
-		switch e.msg.Type {
+		a := Acknowledgement{Shard: e.shard, Replica: e.from, Term: e.msg.GetTerm()}
+		switch e.msg.GetType() {
 		case raftpb.MsgVoteResp:
 			a.Vote = e.to
 			each(a)
 		case raftpb.MsgAppResp:
-			a.Index = e.msg.Index
+			a.Index = e.msg.GetIndex()
 			each(a)
 		}
 	}

@@ -12,16 +12,16 @@ import (
 // applyWork is what raft asked one group to apply in a round.
 type applyWork struct {
 	group    *Group
-	msg      raftpb.Message        // MsgStorageApply
-	changes  []raftpb.ConfChangeV2 // accepted by the machine, in order
-	removed  []Member              // replicas that these changes remove
+	entries  []*raftpb.Entry
+	changes  []*raftpb.ConfChangeV2 // accepted by the machine, in order
+	removed  []Member               // replicas that these changes remove
 	children []splitChild
 	absorbed *shard.Descriptor // of the shard that these entries merge into this one; nil if none
 	advanced bool              // the applied position has moved
 	err      error
 
-	postponed []raftpb.Entry // wait for a dry run, and are no longer in msg
-	effort    Effort         // of the first of them
+	postponed []*raftpb.Entry // wait for a dry run, and are no longer in entries
+	effort    Effort          // of the first of them
 
 	// The last membership change that this replica had proposed, if one was applied.
 	membershipDone func(error)
@@ -71,10 +71,9 @@ func (r *round) applyAll() bool {
 func (g *Group) apply(r *round, b *storage.Batch, w *applyWork) error {
 	before := g.applied
 	var err error
-	for i := range w.msg.Entries {
-		e := &w.msg.Entries[i]
-		if e.Index != g.applied.Index+1 {
-			panic(fmt.Sprintf("raftgroup: shard %d applies entry %d after %d", g.shard, e.Index, g.applied.Index))
+	for i, e := range w.entries {
+		if e.GetIndex() != g.applied.Index+1 {
+			panic(fmt.Sprintf("raftgroup: shard %d applies entry %d after %d", g.shard, e.GetIndex(), g.applied.Index))
 		}
 		proposals, children, absorbed, mark := len(r.applied), len(w.children), w.absorbed, b.Savepoint()
 		if err = g.applyEntry(r, b, w, e); err == errNeedsDryRun {
@@ -90,10 +89,10 @@ func (g *Group) apply(r *round, b *storage.Batch, w *applyWork) error {
 			r.applied = r.applied[:proposals]
 			g.host.releaseChildIDs(w.children[children:])
 			w.children, w.absorbed = w.children[:children], absorbed
-			err = fmt.Errorf("apply entry %d of term %d: %w", e.Index, e.Term, err)
+			err = fmt.Errorf("apply entry %d of term %d: %w", e.GetIndex(), e.GetTerm(), err)
 			break
 		}
-		g.applied = Position{Index: e.Index, Term: e.Term}
+		g.applied = Position{Index: e.GetIndex(), Term: e.GetTerm()}
 	}
 	if g.applied != before {
 		w.advanced = true
@@ -107,13 +106,13 @@ func (g *Group) apply(r *round, b *storage.Batch, w *applyWork) error {
 }
 
 func (g *Group) applyEntry(r *round, b *storage.Batch, w *applyWork, e *raftpb.Entry) error {
-	at := Position{Index: e.Index, Term: e.Term}
+	at := Position{Index: e.GetIndex(), Term: e.GetTerm()}
 	own := g.proposals.entryAt(at)
 	switch {
-	case e.Type == raftpb.EntryConfChangeV2:
+	case e.GetType() == raftpb.EntryConfChangeV2:
 		return g.applyMembership(b, w, at, e, own)
-	case e.Type != raftpb.EntryNormal:
-		return fmt.Errorf("%w: entry of type %v", shard.ErrMalformed, e.Type)
+	case e.GetType() != raftpb.EntryNormal:
+		return fmt.Errorf("%w: entry of type %v", shard.ErrMalformed, e.GetType())
 	case len(e.Data) == 0:
 		return nil
 	}
@@ -121,7 +120,7 @@ func (g *Group) applyEntry(r *round, b *storage.Batch, w *applyWork, e *raftpb.E
 	if err != nil {
 		return err
 	}
-	w.effort = g.effort(e.Index, ops)
+	w.effort = g.effort(e.GetIndex(), ops)
 	if w.effort != Quick {
 		return errNeedsDryRun
 	}
@@ -162,7 +161,7 @@ func (r *round) finishApply(w *applyWork) {
 			w.err = g.checkConfiguration(cs)
 		}
 	}
-	_ = g.raft.Step(w.msg.Responses[0])
+	g.raft.applied(w.entries)
 	w.createChildren()
 	if w.advanced {
 		g.machine.Published()
@@ -186,7 +185,7 @@ func (r *round) finishApply(w *applyWork) {
 
 // checkConfiguration compares raft's configuration with the machine's descriptor. The two are
 // computed independently from the same entries.
-func (g *Group) checkConfiguration(cs raftpb.ConfState) error {
+func (g *Group) checkConfiguration(cs *raftpb.ConfState) error {
 	if err := cs.Equivalent(confState(g.members())); err != nil {
 		return fmt.Errorf("%w: raft's configuration is not the descriptor's: %w", shard.ErrMalformed, err)
 	}

@@ -36,8 +36,8 @@ func (g *Group) commitAwaited() {
 		return
 	}
 	if term, err := g.log.Term(p.Index); err == nil && term == p.Term {
-		_ = g.raft.Step(raftpb.Message{Type: raftpb.MsgApp, From: st.Lead, To: st.ID, Term: st.Term,
-			Index: p.Index, LogTerm: p.Term, Commit: p.Index})
+		_ = g.raft.Step(newMessage(messageFields{kind: raftpb.MsgApp, from: st.Lead, to: st.ID, term: st.Term,
+			index: p.Index, logTerm: p.Term, commit: p.Index}))
 		g.committed.supplied = p.Index
 	}
 }
@@ -50,7 +50,7 @@ func (g *Group) dropSuppliedAnswer(m *raftpb.Message) {
 		return
 	}
 	g.committed.supplied = 0
-	i := slices.IndexFunc(m.Responses, func(r raftpb.Message) bool { return isAcknowledgement(&r) && r.Index == supplied })
+	i := slices.IndexFunc(m.Responses, func(r *raftpb.Message) bool { return isAcknowledgement(r) && r.GetIndex() == supplied })
 	if i >= 0 {
 		m.Responses = slices.Delete(m.Responses, i, i+1)
 	}

@@ -54,7 +54,7 @@ func (n *raftNode) call(f func()) {
 	}
 }
 
-func (n *raftNode) Step(m raftpb.Message) (err error) {
+func (n *raftNode) Step(m *raftpb.Message) (err error) {
 	if n.broken != nil {
 		return raft.ErrProposalDropped
 	}
@@ -70,9 +70,9 @@ func (n *raftNode) Ready() (rd raft.Ready) {
 	return rd
 }
 
-// ApplyConfChange returns an empty configuration if the RawNode is broken.
-func (n *raftNode) ApplyConfChange(c raftpb.ConfChangeV2) (cs raftpb.ConfState) {
-	n.call(func() { cs = *n.RawNode.ApplyConfChange(c) })
+// ApplyConfChange returns nil if the RawNode is broken.
+func (n *raftNode) ApplyConfChange(c *raftpb.ConfChangeV2) (cs *raftpb.ConfState) {
+	n.call(func() { cs = n.RawNode.ApplyConfChange(c) })
 	return cs
 }
 

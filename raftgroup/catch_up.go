@@ -18,7 +18,7 @@ const (
 
 // Entries returns no entries if they are for a follower whose window is full. raft then sends an empty append or none,
 // and asks again after the follower's next answer. It reads applied entries for followers only.
-func (s raftStorage) Entries(lo, hi, maxSize uint64) ([]raftpb.Entry, error) {
+func (s raftStorage) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	g, h := s.g, s.g.host
 	first, _ := s.FirstIndex() // it never fails
 	if g.longLog.limit == 0 || lo < first || lo > g.applied.Index || s.BytesAfter(lo-1) <= h.cfg.LogBytesMax {

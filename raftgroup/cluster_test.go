@@ -546,7 +546,7 @@ func (t *loopTransport) Send(to shard.NodeID, size int, encode func([]byte) []by
 		c.t.Errorf("an own message does not decode: %v", err)
 	}
 	if m := t.n.machines[e.shard]; m != nil && m.removed && m.g.replica == e.from && e.isRaft() {
-		c.t.Errorf("replica %d of shard %d was removed and sends %v", e.from, e.shard, e.msg.Type)
+		c.t.Errorf("replica %d of shard %d was removed and sends %v", e.from, e.shard, e.msg.GetType())
 	}
 	if c.onSend != nil {
 		c.onSend(t.n, &e)

@@ -32,8 +32,8 @@ import (
 
 // tellCommitted adds the applied position to a vote message. raft uses neither field there.
 func (g *Group) tellCommitted(m *raftpb.Message) {
-	if isVote(m.Type) {
-		m.Commit, m.RejectHint = g.applied.Index, g.applied.Term
+	if isVote(m.GetType()) {
+		m.Commit, m.RejectHint = new(g.applied.Index), new(g.applied.Term)
 	}
 }
 
@@ -50,19 +50,20 @@ func isVote(t raftpb.MessageType) bool {
 // on as usual: a candidate often knows less than its voters, and wins nevertheless.
 func (g *Group) learnCommitted(m *raftpb.Message) {
 	st := g.raft.BasicStatus()
-	if !isVote(m.Type) || m.Commit <= st.Commit || st.RaftState == raft.StateLeader {
+	if !isVote(m.GetType()) || m.GetCommit() <= st.Commit || st.RaftState == raft.StateLeader {
 		return
 	}
 	own := g.replicas.find(g.replica)
 	if own == nil || !g.joint.active && own.role != role(shard.Learner) {
 		return
 	}
-	if term, err := g.log.Term(m.Commit); err != nil || term != m.RejectHint {
+	if term, err := g.log.Term(m.GetCommit()); err != nil || term != m.GetRejectHint() {
 		return // the entry is not in this log, so others will win
 	}
 	// An append without entries is how raft learns of a commit. The sender does not lead, so raft
 	// has to forget it as the leader. If there is a leader, raft knows it again after a heartbeat.
-	_ = g.raft.Step(raftpb.Message{Type: raftpb.MsgApp, From: m.From, To: m.To, Term: st.Term, Index: m.Commit, LogTerm: m.RejectHint, Commit: m.Commit})
+	_ = g.raft.Step(newMessage(messageFields{kind: raftpb.MsgApp, from: m.GetFrom(), to: m.GetTo(), term: st.Term,
+		index: m.GetCommit(), logTerm: m.GetRejectHint(), commit: m.GetCommit()}))
 	_ = g.raft.ForgetLeader()
 	if st.RaftState != raft.StateFollower {
 		g.Campaign() // again, when the change is applied

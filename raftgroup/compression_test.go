@@ -48,7 +48,7 @@ func TestUrgentEntryIsNotCompressed(t *testing.T) {
 	c, l, _ := waitingAt(t, 71)
 	l.propose(5, "k="+strings.Repeat("v", 4000))
 	c.until("both are applied", l.propose(5, "version").done)
-	if data := l.lastEntry(); len(data) < 4000 || l.group(5).mayWait(&raftpb.Entry{Data: data}) {
+	if data := l.lastEntry(); len(data) < 4000 || l.group(5).mayWait(plainEntry{Data: data}.pb()) {
 		t.Errorf("an urgent entry has %d bytes, or may wait", len(data))
 	}
 }
@@ -75,8 +75,8 @@ func TestRoundAppliesABoundedNumberOfDecodedBytes(t *testing.T) {
 
 func TestDamagedEntryIsNotAppended(t *testing.T) {
 	data, _ := new(entrycompression.Compressor).Compress(appendOperation([]byte{entryFormat}, &Proposal{Body: make([]byte, 2000)}))
-	m := &raftpb.Message{Type: raftpb.MsgApp, From: 1, To: 2, Term: 2, LogTerm: 2, Index: 10,
-		Entries: []raftpb.Entry{{Term: 2, Index: 11, Data: data}}}
+	m := plainMessage{Type: raftpb.MsgApp, From: 1, To: 2, Term: 2, LogTerm: 2, Index: 10,
+		Entries: []*raftpb.Entry{plainEntry{Term: 2, Index: 11, Data: data}.pb()}}.pb()
 	receive := func() error {
 		_, _, err := nextMessage(appendMessage(nil, 5, nil, m, 0, messageBytes(5, nil, m, 0)))
 		return err

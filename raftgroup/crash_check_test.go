@@ -190,7 +190,7 @@ func (r *reopened) replica(record storage.ReplicaRecord) (got recovered) {
 		t.Fatalf("shard %d: %v", id, err)
 	}
 	defer log.Release()
-	hs, _ := log.InitialState()
+	hs := log.HardState()
 	got = recovered{replica: record.Replica, term: hs.Term, vote: hs.Vote, commit: hs.Commit, applied: state.Applied}
 	if !initialized {
 		return got
@@ -210,8 +210,8 @@ func (r *reopened) replica(record storage.ReplicaRecord) (got recovered) {
 			t.Errorf("shard %d: %d entries from %d to %d: %v", id, len(entries), first, got.last, err)
 		}
 		for i, e := range entries {
-			if e.Index != first+uint64(i) || e.Term > max(hs.Term, 1) {
-				t.Errorf("shard %d: entry %d of term %d where %d should be, in term %d", id, e.Index, e.Term, first+uint64(i), hs.Term)
+			if e.GetIndex() != first+uint64(i) || e.GetTerm() > max(hs.Term, 1) {
+				t.Errorf("shard %d: entry %d of term %d where %d should be, in term %d", id, e.GetIndex(), e.GetTerm(), first+uint64(i), hs.Term)
 			}
 		}
 	}

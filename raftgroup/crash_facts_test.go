@@ -121,17 +121,17 @@ func (f *facts) recordMessage(t *recordingTransport, e *envelope) bool {
 		return false
 	}
 	m := e.msg
-	if !e.isRaft() || m.Type != raftpb.MsgAppResp && m.Type != raftpb.MsgVoteResp {
+	if !e.isRaft() || m.GetType() != raftpb.MsgAppResp && m.GetType() != raftpb.MsgVoteResp {
 		return true
 	}
 	f.updateAcked(replicaKey{t.n.id, e.shard, e.from}, func(p *acknowledged) {
-		p.term = max(p.term, m.Term)
+		p.term = max(p.term, m.GetTerm())
 		switch {
-		case m.Reject:
-		case m.Type == raftpb.MsgVoteResp && m.Term >= p.voted:
-			p.voted, p.vote = m.Term, e.to
-		case m.Type == raftpb.MsgAppResp && (m.Term > p.acked.Term || m.Term == p.acked.Term && m.Index > p.acked.Index):
-			p.acked = Position{Term: m.Term, Index: m.Index}
+		case m.GetReject():
+		case m.GetType() == raftpb.MsgVoteResp && m.GetTerm() >= p.voted:
+			p.voted, p.vote = m.GetTerm(), e.to
+		case m.GetType() == raftpb.MsgAppResp && (m.GetTerm() > p.acked.Term || m.GetTerm() == p.acked.Term && m.GetIndex() > p.acked.Index):
+			p.acked = Position{Term: m.GetTerm(), Index: m.GetIndex()}
 		}
 	})
 	return true

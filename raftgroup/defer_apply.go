@@ -39,10 +39,10 @@ const (
 
 // committedEntries are the entries that raft has handed out to apply, and that were not applied yet.
 type committedEntries struct {
-	msg    raftpb.Message // MsgStorageApply; it has no entries if none wait
-	bytes  int64          // once they are decoded
-	urgent bool           // one of the entries must not wait
-	listed bool           // the group is on the worker's list
+	entries []*raftpb.Entry
+	bytes   int64 // once they are decoded
+	urgent  bool  // one of the entries must not wait
+	listed  bool  // the group is on the worker's list
 
 	awaited  Position // by a reader; see ApplyUpTo
 	supplied uint64   // the index of commitAwaited's append, until the next Ready
@@ -51,22 +51,17 @@ type committedEntries struct {
 	dryRunUpTo uint64 // the index of the last entry that a dry run has covered
 }
 
-// addCommitted adds the entries of a MsgStorageApply to those that wait. A replica that sleeps wakes: others are to
-// see what it has applied.
-func (g *Group) addCommitted(m *raftpb.Message) {
+// addCommitted adds entries to those that wait. A replica that sleeps wakes: others are to see what it has applied.
+func (g *Group) addCommitted(entries []*raftpb.Entry) {
 	g.wakeUp()
 	c := &g.committed
-	if len(c.msg.Entries) == 0 {
-		c.msg = *m
-		c.msg.Entries = slices.Clip(m.Entries)
+	if len(c.entries) == 0 {
+		c.entries = slices.Clip(entries)
 	} else {
-		c.msg.Entries = append(c.msg.Entries, m.Entries...)
-		// raft's response names the entries, so that raft knows what is still being applied.
-		c.msg.Responses[0].Entries = c.msg.Entries
+		c.entries = append(c.entries, entries...)
 	}
 	bytes := int64(0)
-	for i := range m.Entries {
-		e := &m.Entries[i]
+	for _, e := range entries {
 		bytes += int64(entrycompression.DecodedLen(e.Data)) + proposalOverhead
 		c.urgent = c.urgent || !g.mayWait(e)
 	}
@@ -76,7 +71,7 @@ func (g *Group) addCommitted(m *raftpb.Message) {
 
 // mayWait reports whether a follower may apply an entry later. It may not if the entry is urgent.
 func (g *Group) mayWait(e *raftpb.Entry) bool {
-	if e.Type != raftpb.EntryNormal || len(e.Data) == 0 {
+	if e.GetType() != raftpb.EntryNormal || len(e.Data) == 0 {
 		return false
 	}
 	return entrycompression.IsCompressed(e.Data) || g.operationsMayWait(e.Data)
@@ -98,35 +93,35 @@ func (g *Group) operationsMayWait(data []byte) bool {
 // wait.
 func (g *Group) stageApply(r *round) {
 	c := &g.committed
-	if len(c.msg.Entries) == 0 || c.inDryRun {
+	if len(c.entries) == 0 || c.inDryRun {
 		return
 	}
-	c.urgent = c.urgent || g.steadiness.mustApply || c.msg.Entries[0].Index <= c.awaited.Index
+	c.urgent = c.urgent || g.steadiness.mustApply || c.entries[0].GetIndex() <= c.awaited.Index
 	if _, leads := g.raft.leads(); !leads && !c.urgent && c.bytes < waitingBytesMax && g.worker.waitingBytes < waitingBytesMaxWorker {
 		g.worker.letWait(g)
 		return
 	}
-	r.applies = append(r.applies, applyWork{group: g, msg: g.takeCommitted()})
+	r.applies = append(r.applies, applyWork{group: g, entries: g.takeCommitted()})
 }
 
-// takeCommitted returns the MsgStorageApply of all committed entries that were not applied yet.
-func (g *Group) takeCommitted() raftpb.Message {
+// takeCommitted returns all committed entries that were not applied yet.
+func (g *Group) takeCommitted() []*raftpb.Entry {
 	c := &g.committed
-	m := c.msg
+	entries := c.entries
 	g.worker.waitingBytes -= c.bytes
-	c.msg, c.bytes, c.urgent = raftpb.Message{}, 0, false
-	return m
+	c.entries, c.bytes, c.urgent = nil, 0, false
+	return entries
 }
 
 // dropCommitted forgets entries that wait, because a snapshot with their effects is installed.
 func (g *Group) dropCommitted() {
-	if m := g.takeCommitted(); len(m.Entries) > 0 {
-		_ = g.raft.Step(m.Responses[0])
+	if entries := g.takeCommitted(); len(entries) > 0 {
+		g.raft.applied(entries)
 	}
 }
 
 // stopWaiting lets the group apply the entries that wait when its turn next ends.
-func (g *Group) stopWaiting() { g.committed.urgent = len(g.committed.msg.Entries) > 0 }
+func (g *Group) stopWaiting() { g.committed.urgent = len(g.committed.entries) > 0 }
 
 // letWait puts g on the list of groups with entries that wait, and starts the timer for the first.
 func (w *worker) letWait(g *Group) {

@@ -44,7 +44,7 @@ func TestUrgentEntriesDoNotWait(t *testing.T) {
 	c, l, f := waitingAt(t, 62)
 	c.put(5, "k=w")
 	c.put(5, "k=x") // tells the follower that the one before is committed
-	c.until("an entry waits", func() bool { return len(f.group(5).committed.msg.Entries) > 0 })
+	c.until("an entry waits", func() bool { return len(f.group(5).committed.entries) > 0 })
 	c.put(5, "version")
 	if !c.within(applyDelay/4, func() bool { return f.machine(5).Applied() == l.machine(5).Applied() }) {
 		t.Errorf("applied is %+v, not %+v", f.machine(5).Applied(), l.machine(5).Applied())
@@ -78,19 +78,19 @@ func TestSnapshotReplacesWaitingEntries(t *testing.T) {
 	c, l, f := waitingAt(t, 64)
 	c.put(5, "k=w")
 	c.put(5, "k=x")
-	c.until("an entry waits", func() bool { return len(f.group(5).committed.msg.Entries) > 0 })
-	c.filter = func(_, to shard.NodeID, e *envelope) bool { return to != f.id || e.msg.Type != raftpb.MsgApp }
+	c.until("an entry waits", func() bool { return len(f.group(5).committed.entries) > 0 })
+	c.filter = func(_, to shard.NodeID, e *envelope) bool { return to != f.id || e.msg.GetType() != raftpb.MsgApp }
 	c.put(5, "k=y")
 	view := l.engine.NewSnapshot()
 	m := l.snapshotMessage(view, 5, shard.ReplicaID(f.id), l.machine(5).leadership.Term)
-	if err := (&loopTransport{n: l, incarnation: l.incarnation}).stream(f.id, outgoing(&m, false, view)); err != nil {
+	if err := (&loopTransport{n: l, incarnation: l.incarnation}).stream(f.id, outgoing(m, false, view)); err != nil {
 		t.Fatal(err)
 	}
-	if len(f.group(5).committed.msg.Entries) == 0 {
+	if len(f.group(5).committed.entries) == 0 {
 		t.Fatal("nothing waits any more when the snapshot is installed")
 	}
 	c.until("the snapshot is installed", func() bool { return f.machine(5).installs == 1 })
-	if n := len(f.group(5).committed.msg.Entries); n > 0 || f.machine(5).Applied().Index != m.Snapshot.Metadata.Index {
+	if n := len(f.group(5).committed.entries); n > 0 || f.machine(5).Applied().Index != m.Snapshot.Metadata.GetIndex() {
 		t.Errorf("%d entries wait after the installation, applied is %+v", n, f.machine(5).Applied())
 	}
 	c.filter = nil

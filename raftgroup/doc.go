@@ -84,9 +84,11 @@
 //   - A replica's records are written on its own group's turn only. The exceptions hold neither term nor vote: the
 //     first state of a split's child (apply_split.go), the tombstone of an absorbed replica (merge.go), and what its
 //     worker moves out of the journal between rounds (journal.go).
-//   - A read is confirmed by a roll call, or by a ReadIndex whose context was never used before, and only
+//   - A read is confirmed by a roll call, or by a ReadIndex that was requested after it arrived, and only
 //     while this replica leads and has applied an entry of its term (read.go). A lease confirms it only if the read or
 //     the node trusts the clock.
+//   - Sleep never confirms a read: raft gets no context of a heartbeat that it has not made (sleep_round.go).
+//   - A message or an entry that raft has got is neither changed nor reused (message_fields.go).
 //   - While a leader has a lease, no leader of a later term is elected. This relies on clocks that run
 //     at most 8 % fast or slow, and on nothing else about time (support.go). Neither a refused connection nor
 //     the election timeout shortens a lease that was granted (suspicion.go).
@@ -116,7 +118,8 @@
 //   - group.go, host.go, machine.go: the types
 //   - round.go, worker.go, mailbox.go, turn.go, ready.go, sync.go, defer_apply.go, apply.go: a round
 //   - propose.go, entry.go, read.go, roll_call.go: writes and reads of clients
-//   - support.go, promise.go, lease.go, sleep.go, steady.go, steady_clock.go: why most groups send nothing
+//   - support.go, promise.go, lease.go, sleep.go, sleep_round.go, steady.go, steady_clock.go: why most groups send
+//     nothing
 //   - renewal.go, suspicion.go, succession.go, patience.go, full_link.go: failover
 //   - settled.go: how an idle leader is confirmed without a turn
 //   - replicas.go, membership.go, joint.go, commit_by_vote.go, followers.go, transfer.go,

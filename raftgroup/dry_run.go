@@ -75,16 +75,14 @@ func (g *Group) effort(index uint64, ops entryReader) (largest Effort) {
 
 // postpone takes the entries from the i-th on out of the work.
 func (w *applyWork) postpone(i int) {
-	w.postponed = w.msg.Entries[i:]
-	w.msg.Entries = w.msg.Entries[:i]
-	w.msg.Responses[0].Entries = w.msg.Entries
+	w.postponed = w.entries[i:]
+	w.entries = w.entries[:i]
 }
 
 // startDryRun lets the postponed entries wait until their dry run has ended. All entries before them are published.
 func (g *Group) startDryRun(w *applyWork) {
-	m, entries := w.msg, w.postponed
-	m.Entries, m.Responses[0].Entries = entries, entries
-	g.addCommitted(&m)
+	entries := w.postponed
+	g.addCommitted(entries)
 	g.committed.inDryRun = true
 	run, h := g.machine.NewDryRun(), g.host
 	queue := h.dryRunQueue
@@ -104,16 +102,16 @@ func (g *Group) startDryRun(w *applyWork) {
 
 // executeDryRun returns the index of the last entry that it has covered, which is at least the first. It leaves errors
 // to the turn, which meets them again.
-func (h *Host) executeDryRun(run DryRun, entries []raftpb.Entry) (upTo uint64) {
+func (h *Host) executeDryRun(run DryRun, entries []*raftpb.Entry) (upTo uint64) {
 	b := h.engine.NewBatch()
 	defer b.Close()
 	defer run.Close()
 	more := true
-	for i := 0; i < len(entries) && more && entries[i].Type == raftpb.EntryNormal; i++ {
-		e := &entries[i]
-		upTo = e.Index
+	for i := 0; i < len(entries) && more && entries[i].GetType() == raftpb.EntryNormal; i++ {
+		e := entries[i]
+		upTo = e.GetIndex()
 		_ = walkEntry(e, func(_ uint64, op []byte) error {
-			if h.closed.Load() || !run.Apply(b, Position{Index: e.Index, Term: e.Term}, op) {
+			if h.closed.Load() || !run.Apply(b, Position{Index: e.GetIndex(), Term: e.GetTerm()}, op) {
 				more = false
 			}
 			return nil

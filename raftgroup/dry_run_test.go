@@ -90,11 +90,11 @@ func TestSnapshotDuringADryRun(t *testing.T) {
 	f.env.stuck = dryRunQueue
 	c.put(5, "walk=1")
 	c.until("a dry run has begun", func() bool { return f.group(5).committed.inDryRun })
-	c.filter = func(_, to shard.NodeID, e *envelope) bool { return to != f.id || e.msg.Type != raftpb.MsgApp }
+	c.filter = func(_, to shard.NodeID, e *envelope) bool { return to != f.id || e.msg.GetType() != raftpb.MsgApp }
 	c.put(5, "k=y")
 	view := l.engine.NewSnapshot()
 	m := l.snapshotMessage(view, 5, shard.ReplicaID(f.id), l.machine(5).leadership.Term)
-	if err := (&loopTransport{n: l, incarnation: l.incarnation}).stream(f.id, outgoing(&m, false, view)); err != nil {
+	if err := (&loopTransport{n: l, incarnation: l.incarnation}).stream(f.id, outgoing(m, false, view)); err != nil {
 		t.Fatal(err)
 	}
 	c.until("the snapshot is installed", func() bool { return f.machine(5).installs == 1 })

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/shard"
@@ -81,11 +82,11 @@ func WalkLog(l *storage.Log, after uint64, operation, membership func(index uint
 			return err
 		}
 		for i := range entries {
-			e := &entries[i]
+			e := entries[i]
 			if err := walkEntry(e, operation, membership); err != nil {
-				return fmt.Errorf("entry %d of term %d: %w", e.Index, e.Term, err)
+				return fmt.Errorf("entry %d of term %d: %w", e.GetIndex(), e.GetTerm(), err)
 			}
-			after = e.Index
+			after = e.GetIndex()
 		}
 	}
 	return nil
@@ -93,14 +94,14 @@ func WalkLog(l *storage.Log, after uint64, operation, membership func(index uint
 
 func walkEntry(e *raftpb.Entry, operation, membership func(index uint64, b []byte) error) error {
 	switch {
-	case e.Type == raftpb.EntryConfChangeV2:
+	case e.GetType() == raftpb.EntryConfChangeV2:
 		_, change, err := openMembership(e.Data)
 		if err != nil {
 			return err
 		}
-		return membership(e.Index, change)
-	case e.Type != raftpb.EntryNormal:
-		return fmt.Errorf("%w: entry of type %v", shard.ErrMalformed, e.Type)
+		return membership(e.GetIndex(), change)
+	case e.GetType() != raftpb.EntryNormal:
+		return fmt.Errorf("%w: entry of type %v", shard.ErrMalformed, e.GetType())
 	case len(e.Data) == 0:
 		return nil
 	}
@@ -108,7 +109,7 @@ func walkEntry(e *raftpb.Entry, operation, membership func(index uint64, b []byt
 	for err == nil && ops.more() {
 		var op []byte
 		if op, err = ops.next(); err == nil {
-			err = operation(e.Index, op)
+			err = operation(e.GetIndex(), op)
 		}
 	}
 	return err
@@ -116,9 +117,10 @@ func walkEntry(e *raftpb.Entry, operation, membership func(index uint64, b []byt
 
 // openMembership decodes the entry of a membership change. change is the encoded
 // shard.MembershipChange.
-func openMembership(data []byte) (cc raftpb.ConfChangeV2, change []byte, err error) {
-	if err := cc.Unmarshal(data); err != nil {
-		return cc, nil, fmt.Errorf("%w: conf change: %w", shard.ErrMalformed, err)
+func openMembership(data []byte) (cc *raftpb.ConfChangeV2, change []byte, err error) {
+	cc = &raftpb.ConfChangeV2{}
+	if err := proto.Unmarshal(data, cc); err != nil {
+		return nil, nil, fmt.Errorf("%w: conf change: %w", shard.ErrMalformed, err)
 	}
 	return cc, cc.Context, nil
 }

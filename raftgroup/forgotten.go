@@ -32,15 +32,15 @@ func (e *ForgottenError) Error() string {
 // hasForgotten is called before a message is stepped. If the message shows that the store has lost entries, it silences
 // the host, and returns true.
 func (g *Group) hasForgotten(m *incomingMessage) bool {
-	if m.msg.Type != raftpb.MsgHeartbeat {
+	if m.msg.GetType() != raftpb.MsgHeartbeat {
 		return false
 	}
 	last, _ := g.log.LastIndex() // it never fails
-	if m.msg.Commit <= last {
+	if m.msg.GetCommit() <= last {
 		return false
 	}
 	if h := g.host; !h.silenced.Swap(true) {
-		h.cfg.OnForgotten(&ForgottenError{Shard: g.shard, Leader: m.node, Acknowledged: m.msg.Commit, Last: last})
+		h.cfg.OnForgotten(&ForgottenError{Shard: g.shard, Leader: m.node, Acknowledged: m.msg.GetCommit(), Last: last})
 	}
 	return true
 }

@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage"
 )
 
 // One shard shows that the store went back. The other shard has lost nothing, and must be silent all the same.
@@ -35,7 +36,7 @@ func TestStoreThatWentBackFallsSilent(t *testing.T) {
 	c.until("the loss is found", func() bool { return len(evidence) > 0 })
 	c.onSend = func(from *testNode, e *envelope) {
 		if from == n && e.isRaft() {
-			t.Fatalf("the node sends %v for shard %d", e.msg.Type, e.shard)
+			t.Fatalf("the node sends %v for shard %d", e.msg.GetType(), e.shard)
 		}
 	}
 	c.runFor(5 * time.Second)
@@ -57,8 +58,8 @@ func TestPanicOfRaftStopsOneReplica(t *testing.T) {
 	n := c.leader(5)
 	g, peer := n.group(5), c.node(n.id%3+1)
 	st := g.Status()
-	g.pushMessage(incomingMessage{node: peer.id, msg: raftpb.Message{Type: raftpb.MsgApp, From: uint64(peer.group(5).replica), To: uint64(g.replica),
-		Term: st.Term + 1, Index: st.Last, LogTerm: st.Term, Entries: []raftpb.Entry{{Term: st.Term + 1, Index: st.Last}}}}) // in place of a committed one
+	g.pushMessage(incomingMessage{node: peer.id, msg: plainMessage{Type: raftpb.MsgApp, From: uint64(peer.group(5).replica), To: uint64(g.replica),
+		Term: st.Term + 1, Index: st.Last, LogTerm: st.Term, Entries: []*raftpb.Entry{plainEntry{Term: st.Term + 1, Index: st.Last}.pb()}}.pb()}) // in place of a committed one
 	c.runFor(time.Second)
 	if err := n.machine(5).stopped; !errors.Is(err, ErrRaftPanicked) || !errors.Is(err, shard.ErrStopped) {
 		t.Fatalf("the replica has stopped with %v", err)
@@ -83,7 +84,7 @@ func TestLogThatRaftRefusesIsAnError(t *testing.T) {
 		t.Fatal(err)
 	}
 	b := n.engine.NewBatch()
-	log.SetHardState(b, raftpb.HardState{Term: 9, Commit: 1000})
+	log.SetHardState(b, storage.HardState{Term: 9, Commit: 1000})
 	log.Release()
 	n.commitSync(b)
 	h, err := NewHost(n.config())
@@ -102,7 +103,7 @@ func TestAcknowledgementOfASplitsStateIsDurable(t *testing.T) {
 	c.mustAgree(5)
 	late := c.node(c.waitLeader(5).id%3 + 1)
 	c.filter = func(_, to shard.NodeID, e *envelope) bool {
-		return to != late.id || !e.isRaft() || e.shard == 5 && len(e.msg.Entries) > 0 || e.shard == 9 && e.msg.Type != raftpb.MsgApp
+		return to != late.id || !e.isRaft() || e.shard == 5 && len(e.msg.GetEntries()) > 0 || e.shard == 9 && e.msg.GetType() != raftpb.MsgApp
 	}
 	c.split(5, "m", 9)
 	leader := c.waitLeader(9)
@@ -112,10 +113,10 @@ func TestAcknowledgementOfASplitsStateIsDurable(t *testing.T) {
 
 	g, at, acknowledged := late.group(9), late.machine(9).Applied(), false
 	c.onSend = func(from *testNode, e *envelope) {
-		acknowledged = acknowledged || from == late && e.shard == 9 && e.msg.Type == raftpb.MsgAppResp && !e.msg.Reject
+		acknowledged = acknowledged || from == late && e.shard == 9 && e.msg.GetType() == raftpb.MsgAppResp && !e.msg.GetReject()
 	}
-	g.pushMessage(incomingMessage{node: leader.id, msg: raftpb.Message{Type: raftpb.MsgApp, From: uint64(leader.group(9).replica), To: uint64(g.replica),
-		Term: leader.machine(9).leadership.Term, Index: at.Index, LogTerm: at.Term}})
+	g.pushMessage(incomingMessage{node: leader.id, msg: plainMessage{Type: raftpb.MsgApp, From: uint64(leader.group(9).replica), To: uint64(g.replica),
+		Term: leader.machine(9).leadership.Term, Index: at.Index, LogTerm: at.Term}.pb()})
 	c.until("the replica acknowledges its state", func() bool { return acknowledged })
 	late.crash()
 	late.open()

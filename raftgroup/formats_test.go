@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
@@ -32,7 +33,7 @@ func TestFormatOfEntries(t *testing.T) {
 		m := &shard.MembershipChange{Shard: 42, Epoch: shard.Epoch{Version: 3, ConfVersion: 500}, Changes: sample.changes}
 		cc := confChange(m)
 		cc.Context = shard.AppendMembershipChange(nil, m)
-		data, err := cc.Marshal()
+		data, err := proto.Marshal(cc)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -43,36 +44,37 @@ func TestFormatOfEntries(t *testing.T) {
 
 // goldenMessage returns the encoding of m as a message from replica 4 to replica 300 in term 77.
 func goldenMessage(startKey string, m *raftpb.Message, promised uint64) []byte {
-	m.From, m.To, m.Term = 4, 300, 77
+	m.From, m.To, m.Term = new(uint64(4)), new(uint64(300)), new(uint64(77))
 	return appendMessage(nil, 42, []byte(startKey), m, promised, messageBytes(42, []byte(startKey), m, promised))
 }
 
 func goldenSnapshot() *raftpb.Snapshot {
-	return &raftpb.Snapshot{Metadata: raftpb.SnapshotMetadata{Index: 1000, Term: 76,
-		ConfState: raftpb.ConfState{Voters: []uint64{4, 5}, VotersOutgoing: []uint64{4, 6}, Learners: []uint64{300}, LearnersNext: []uint64{6}}}}
+	return &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: new(uint64(1000)), Term: new(uint64(76)),
+		ConfState: &raftpb.ConfState{Voters: []uint64{4, 5}, VotersOutgoing: []uint64{4, 6}, Learners: []uint64{300}, LearnersNext: []uint64{6},
+			AutoLeave: new(false)}}}
 }
 
 func TestFormatOfMessages(t *testing.T) {
 	s := goldentest.NewSamples(t, "v1_messages", *update)
-	add := func(name, startKey string, m raftpb.Message, promised uint64) {
-		e, _, err := nextMessage(s.Bytes(name, goldenMessage(startKey, &m, promised)))
+	add := func(name, startKey string, m *raftpb.Message, promised uint64) {
+		e, _, err := nextMessage(s.Bytes(name, goldenMessage(startKey, m, promised)))
 		if err != nil || !reflect.DeepEqual(e.msg, m) || string(e.startKey) != startKey || e.promised != promised {
 			t.Errorf("%s: decoded %+v, %v", name, e, err)
 		}
 	}
-	add("append", "", raftpb.Message{Type: raftpb.MsgApp, LogTerm: 76, Index: 1000, Commit: 999, RejectHint: 900, Entries: []raftpb.Entry{
-		{Term: 76, Index: 1001, Data: []byte("data")}, {Term: 77, Index: 1002}, {Term: 77, Index: 1003, Type: raftpb.EntryConfChangeV2, Data: []byte("change")}}}, 0)
-	add("append that probes", "\x02start", raftpb.Message{Type: raftpb.MsgApp, LogTerm: 76, Index: 1000}, 0)
-	add("append accepted, with a promise", "", raftpb.Message{Type: raftpb.MsgAppResp, Index: 1003}, 500)
-	add("append rejected", "", raftpb.Message{Type: raftpb.MsgAppResp, Reject: true, LogTerm: 70, Index: 1000, RejectHint: 800}, 0)
-	add("heartbeat", "", raftpb.Message{Type: raftpb.MsgHeartbeat, Commit: 999, Context: []byte("context")}, 0)
-	add("heartbeat answered, with a promise", "", raftpb.Message{Type: raftpb.MsgHeartbeatResp, Context: []byte("context")}, 500)
-	add("pre-vote", "", raftpb.Message{Type: raftpb.MsgPreVote, LogTerm: 76, Index: 1000, Commit: 999, RejectHint: 75}, 0)
-	add("pre-vote granted", "", raftpb.Message{Type: raftpb.MsgPreVoteResp}, 0)
-	add("vote after a transfer", "", raftpb.Message{Type: raftpb.MsgVote, LogTerm: 76, Index: 1000, Context: []byte(transferContext)}, 0)
-	add("vote rejected", "", raftpb.Message{Type: raftpb.MsgVoteResp, Reject: true}, 0)
-	add("timeout now", "", raftpb.Message{Type: raftpb.MsgTimeoutNow}, 0)
-	add("header of a snapshot", "\x02start", raftpb.Message{Type: raftpb.MsgSnap, Snapshot: goldenSnapshot()}, 0)
+	add("append", "", plainMessage{Type: raftpb.MsgApp, LogTerm: 76, Index: 1000, Commit: 999, RejectHint: 900, Entries: []*raftpb.Entry{
+		plainEntry{Term: 76, Index: 1001, Data: []byte("data")}.pb(), plainEntry{Term: 77, Index: 1002}.pb(), plainEntry{Term: 77, Index: 1003, Type: raftpb.EntryConfChangeV2, Data: []byte("change")}.pb()}}.pb(), 0)
+	add("append that probes", "\x02start", plainMessage{Type: raftpb.MsgApp, LogTerm: 76, Index: 1000}.pb(), 0)
+	add("append accepted, with a promise", "", plainMessage{Type: raftpb.MsgAppResp, Index: 1003}.pb(), 500)
+	add("append rejected", "", plainMessage{Type: raftpb.MsgAppResp, Reject: true, LogTerm: 70, Index: 1000, RejectHint: 800}.pb(), 0)
+	add("heartbeat", "", plainMessage{Type: raftpb.MsgHeartbeat, Commit: 999, Context: []byte("context")}.pb(), 0)
+	add("heartbeat answered, with a promise", "", plainMessage{Type: raftpb.MsgHeartbeatResp, Context: []byte("context")}.pb(), 500)
+	add("pre-vote", "", plainMessage{Type: raftpb.MsgPreVote, LogTerm: 76, Index: 1000, Commit: 999, RejectHint: 75}.pb(), 0)
+	add("pre-vote granted", "", plainMessage{Type: raftpb.MsgPreVoteResp}.pb(), 0)
+	add("vote after a transfer", "", plainMessage{Type: raftpb.MsgVote, LogTerm: 76, Index: 1000, Context: []byte(transferContext)}.pb(), 0)
+	add("vote rejected", "", plainMessage{Type: raftpb.MsgVoteResp, Reject: true}.pb(), 0)
+	add("timeout now", "", plainMessage{Type: raftpb.MsgTimeoutNow}.pb(), 0)
+	add("header of a snapshot", "\x02start", plainMessage{Type: raftpb.MsgSnap, Snapshot: goldenSnapshot()}.pb(), 0)
 
 	s.Bytes("datagram", appendDatagram(nil, []byte("datagram")))
 	s.Bytes("removal notice", appendRemovalNotice(nil, 42, 4, 300))
@@ -130,10 +132,10 @@ func TestAcceptedEntriesAndMessages(t *testing.T) {
 		_, _, err := nextMessage(codec.AppendBytes(nil, b))
 		return err
 	}
-	heartbeat := withoutLength(goldenMessage("", &raftpb.Message{Type: raftpb.MsgHeartbeat}, 0))
-	probe := withoutLength(goldenMessage("\x02start", &raftpb.Message{Type: raftpb.MsgApp}, 0))
-	entries := withoutLength(goldenMessage("", &raftpb.Message{Type: raftpb.MsgApp, Entries: []raftpb.Entry{{Term: 77}}}, 0))
-	snapshot := withoutLength(goldenMessage("", &raftpb.Message{Type: raftpb.MsgSnap, Snapshot: goldenSnapshot()}, 0))
+	heartbeat := withoutLength(goldenMessage("", plainMessage{Type: raftpb.MsgHeartbeat}.pb(), 0))
+	probe := withoutLength(goldenMessage("\x02start", plainMessage{Type: raftpb.MsgApp}.pb(), 0))
+	entries := withoutLength(goldenMessage("", plainMessage{Type: raftpb.MsgApp, Entries: []*raftpb.Entry{plainEntry{Term: 77}.pb()}}.pb(), 0))
+	snapshot := withoutLength(goldenMessage("", plainMessage{Type: raftpb.MsgSnap, Snapshot: goldenSnapshot()}.pb(), 0))
 	for _, sample := range [][]byte{heartbeat, probe, withoutLength(appendRemovalNotice(nil, 42, 4, 300))} {
 		for _, flags := range l.Values("message with flags", sample, 0, decode) {
 			l.Extension(flags.Line, flags.Input, decode)

@@ -35,7 +35,7 @@ func (g *Group) tickOrAwaitQuorum() {
 		g.raft.Tick()
 	case waited%cfg.HeartbeatTicks == 0:
 		// raft accepts a local message only from one of its local threads.
-		_ = g.raft.Step(raftpb.Message{Type: raftpb.MsgBeat, From: raft.LocalAppendThread})
+		_ = g.raft.Step(&raftpb.Message{Type: raftpb.MsgBeat.Enum(), From: new(uint64(raft.LocalAppendThread))})
 	}
 }
 

@@ -104,14 +104,10 @@ func newGroup(h *Host, id shard.ID, replica shard.ReplicaID, initialized bool) (
 
 // startRaft creates the RawNode from the log and the machine's state.
 func (g *Group) startRaft() error {
-	hs, err := g.log.InitialState()
-	if err != nil {
-		return err
-	}
-	g.raft.hardState = hs
+	g.raft.hardState = g.log.HardState()
 	g.raft.instance++
 	c := &g.host.cfg
-	err = g.raft.start(&raft.Config{
+	err := g.raft.start(&raft.Config{
 		ID: uint64(g.replica), Storage: raftStorage{Log: g.log, g: g}, Applied: g.applied.Index,
 		ElectionTick: c.ElectionTicks, HeartbeatTick: c.HeartbeatTicks,
 		AsyncStorageWrites: true, PreVote: true, CheckQuorum: true,
@@ -217,9 +213,9 @@ type raftStorage struct {
 	g *Group
 }
 
-func (s raftStorage) InitialState() (raftpb.HardState, raftpb.ConfState, error) {
-	hs, err := s.Log.InitialState()
-	return hs, confState(s.g.members()), err
+func (s raftStorage) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
+	hs := s.HardState()
+	return &raftpb.HardState{Term: &hs.Term, Vote: &hs.Vote, Commit: &hs.Commit}, confState(s.g.members()), nil
 }
 
-func (s raftStorage) Snapshot() (raftpb.Snapshot, error) { return s.g.outgoingSnapshots.announce() }
+func (s raftStorage) Snapshot() (*raftpb.Snapshot, error) { return s.g.outgoingSnapshots.announce() }

@@ -355,7 +355,7 @@ func TestTransferIsRefused(t *testing.T) {
 	to := shard.NodeID(uint64(l.id)%3 + 1)
 	c.mustAgree(5) // a target that lags would be refused
 	// Its node lives. A transfer to one that is gone ends sooner (transfer_test.go).
-	c.filter = func(_, _ shard.NodeID, e *envelope) bool { return e.msg.Type != raftpb.MsgTimeoutNow }
+	c.filter = func(_, _ shard.NodeID, e *envelope) bool { return e.msg.GetType() != raftpb.MsgTimeoutNow }
 	moved := l.transfer(5, shard.ReplicaID(to))
 	o := l.propose(5, "k=v")
 	c.until("given up", moved.done)
@@ -377,8 +377,8 @@ func TestLostReadIsRetried(t *testing.T) {
 	l := c.waitLeader(5)
 	contexts := map[string]bool{}
 	c.filter = func(_, _ shard.NodeID, e *envelope) bool {
-		if e.msg.Type == raftpb.MsgHeartbeatResp && len(e.msg.Context) > 0 {
-			contexts[string(e.msg.Context)] = true
+		if e.msg.GetType() == raftpb.MsgHeartbeatResp && len(e.msg.GetContext()) > 0 {
+			contexts[string(e.msg.GetContext())] = true
 			return len(contexts) > 1 // the first context is never answered
 		}
 		return true

@@ -33,9 +33,9 @@ type inquiry struct {
 
 // heardLeader notes messages that only a leader of the current term sends.
 func (r *removal) heardLeader(m *raftpb.Message) {
-	switch m.Type {
+	switch m.GetType() {
 	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgSnap:
-		if m.Term >= r.g.raft.term.Load() && !r.frozen {
+		if m.GetTerm() >= r.g.raft.term.Load() && !r.frozen {
 			r.inquiry = inquiry{lastLeader: r.g.clock}
 		}
 	}

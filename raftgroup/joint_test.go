@@ -38,7 +38,7 @@ func TestPromotionNeedsALearnerThatIsReady(t *testing.T) {
 	c.heal()
 	c.mustAgree(5)
 	// A learner that answers, but lags.
-	c.filter = func(_, to shard.NodeID, e *envelope) bool { return to != 4 || e.msg.Type != raftpb.MsgApp }
+	c.filter = func(_, to shard.NodeID, e *envelope) bool { return to != 4 || e.msg.GetType() != raftpb.MsgApp }
 	for i := range caughtUpEntriesMax + 10 {
 		c.put(5, fmt.Sprintf("k=%d", i))
 	}
@@ -123,7 +123,7 @@ func TestDemotedLeaderHandsOver(t *testing.T) {
 		l := c.waitLeader(5)
 		old := c.replicaOn(5, l.id)
 		// No other replica can take over yet, so the test can try to leave.
-		c.filter = func(_, _ shard.NodeID, e *envelope) bool { return e.msg.Type != raftpb.MsgTimeoutNow }
+		c.filter = func(_, _ shard.NodeID, e *envelope) bool { return e.msg.GetType() != raftpb.MsgTimeoutNow }
 		c.mustChange(5, shard.Change{Kind: shard.Promote, Replica: added}, shard.Change{Kind: shard.Demote, Replica: old})
 		var refused error
 		c.until("leaving is refused", func() bool {
@@ -210,7 +210,7 @@ func TestTransferNeedsATargetThatIsReady(t *testing.T) {
 	o := l.transfer(5, shard.ReplicaID(silent.id))
 	c.until("answered", o.done)
 	mustBeNotReady(t, "to one that is silent", o.err, "cannot lead now")
-	c.filter = func(_, _ shard.NodeID, e *envelope) bool { return e.msg.Type != raftpb.MsgTimeoutNow }
+	c.filter = func(_, _ shard.NodeID, e *envelope) bool { return e.msg.GetType() != raftpb.MsgTimeoutNow }
 	o = l.transfer(5, shard.ReplicaID(other.id))
 	mustBeNotReady(t, "a change during a transfer", c.change(5, shard.Change{Kind: shard.AddLearner, Replica: 4, Node: 4}), "being transferred")
 	c.until("given up", o.done)

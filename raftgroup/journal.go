@@ -37,13 +37,13 @@ func newWorkerJournal(cfg *Config, lane int) workerJournal {
 
 // appendEntries stages entries, at least one, in the round's append batch, and deletes every entry above the last one.
 // The group's later responses wait for the batch's sync.
-func (g *Group) appendEntries(r *round, entries []raftpb.Entry) {
+func (g *Group) appendEntries(r *round, entries []*raftpb.Entry) {
 	if g.host.sleepers.journaling.Load() {
 		g.worker.journal.Append(r.appendBatch(), g.log, entries)
 	} else {
 		g.log.Append(r.appendBatch(), entries)
 	}
-	g.appended.Store(entries[len(entries)-1].Index)
+	g.appended.Store(entries[len(entries)-1].GetIndex())
 	g.markUnsynced(r)
 }
 

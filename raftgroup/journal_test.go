@@ -49,11 +49,12 @@ func TestJournalBeginsBeforeTheHostIsCrowded(t *testing.T) {
 			c.bootstrap(5+i, 1, 2, 3)
 		}
 		c.start()
+		h, used := c.node(1).host, false
 		for i := range 20 * groups {
 			c.put(5+i%groups, "k=v")
+			used = used || h.bytesInJournals() > 0 // a journal that does not pay is left for a while
 		}
-		h := c.node(1).host
-		if used := h.bytesInJournals() > 0; used != want || h.sleepers.crowded.Load() {
+		if used != want || h.sleepers.crowded.Load() {
 			t.Errorf("%d busy groups: the journal is used: %t; crowded: %t", groups, used, h.sleepers.crowded.Load())
 		}
 	}

@@ -101,28 +101,29 @@ func (q *quorum) add(promised bool) {
 
 func (q *quorum) complete() bool { return q.promised > q.voters/2 }
 
-// heardPromise notes the epoch in which the sender of an answer has promised not to vote for another.
-func (g *Group) heardPromise(m *raftpb.Message, epoch uint64) {
-	if m.Type != raftpb.MsgHeartbeatResp && m.Type != raftpb.MsgAppResp || epoch == 0 {
+// heardPromise notes the epoch in which the sender of an answer has promised not to vote for another. round is
+// the result of takeRound.
+func (g *Group) heardPromise(m *raftpb.Message, epoch uint64, round []byte) {
+	if m.GetType() != raftpb.MsgHeartbeatResp && m.GetType() != raftpb.MsgAppResp || epoch == 0 {
 		return
 	}
 	term, leads := g.raft.leads()
-	r := g.replicas.find(shard.ReplicaID(m.From))
-	if !leads || m.Term != term || r == nil {
+	r := g.replicas.find(shard.ReplicaID(m.GetFrom()))
+	if !leads || m.GetTerm() != term || r == nil {
 		return
 	}
 	if r.promisedTerm != term {
 		r.promisedTerm, r.promisedEpoch = term, 0
 	}
 	r.promisedEpoch = max(r.promisedEpoch, epoch)
-	g.heardRound(r, m, epoch)
+	g.heardRound(r, round, epoch)
 }
 
 // noteLeading is called before a message leaves. Whoever takes an append or a heartbeat promises to vote for
 // nobody but its sender, even if that was elected and deposed in this very turn.
 func (g *Group) noteLeading(m *raftpb.Message) {
-	if m.Type == raftpb.MsgApp || m.Type == raftpb.MsgHeartbeat {
-		g.terms.led = max(g.terms.led, m.Term)
+	if m.GetType() == raftpb.MsgApp || m.GetType() == raftpb.MsgHeartbeat {
+		g.terms.led = max(g.terms.led, m.GetTerm())
 	}
 }
 
@@ -168,7 +169,7 @@ func (g *Group) released(leader shard.ReplicaID, term uint64) {
 		g.endPromise()
 		g.standInTurn(leader, standPause) // the replica that has led stands first, and wins if it hears the others
 		if p.preVote != nil {
-			_ = g.raft.Step(*p.preVote) // an error means that the sender is not a member here
+			_ = g.raft.Step(p.preVote) // an error means that the sender is not a member here
 		}
 	}
 }
@@ -206,7 +207,8 @@ func (g *Group) leaveTerm() {
 	}
 	for _, r := range g.replicas.all {
 		if r.id != g.replica && r.role != 0 {
-			_ = g.raft.Step(raftpb.Message{Type: raftpb.MsgHeartbeatResp, From: uint64(r.id), To: uint64(g.replica), Term: term + 1})
+			_ = g.raft.Step(newMessage(messageFields{kind: raftpb.MsgHeartbeatResp, from: uint64(r.id), to: uint64(g.replica),
+				term: term + 1}))
 			break
 		}
 	}

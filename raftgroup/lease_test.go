@@ -76,7 +76,7 @@ func leaseByOneHalf(t testing.TB) error {
 	c.mustAgree(5)
 	joint := l.machine(5).Applied().Index + 1
 	c.filter = func(from, to shard.NodeID, e *envelope) bool {
-		return from != l.id || to == 4 || e.support.incarnation == 0 && e.msg.Commit < joint
+		return from != l.id || to == 4 || e.support.incarnation == 0 && e.msg.GetCommit() < joint
 	}
 	c.changeUntilApplied(5, shard.Change{Kind: shard.Promote, Replica: added}, shard.Change{Kind: shard.Demote, Replica: c.replicaOn(5, l.id%3+1)})
 	if err := c.leaseConflict(5, 10*time.Second); err != nil {
@@ -92,7 +92,7 @@ func leaseByOneHalf(t testing.TB) error {
 func failedTransfer(t testing.TB) error {
 	c := newCluster(t, 92, 3)
 	l, _, _ := c.startShard()
-	c.filter = func(_, _ shard.NodeID, e *envelope) bool { return e.msg.Type != raftpb.MsgTimeoutNow }
+	c.filter = func(_, _ shard.NodeID, e *envelope) bool { return e.msg.GetType() != raftpb.MsgTimeoutNow }
 	l.group(5).TransferLeader(shard.ReplicaID(l.id%3+1), func(error) {})
 	c.runFor(50 * time.Millisecond)
 	if l.group(5).Status().Lease {
@@ -109,11 +109,13 @@ func failedTransfer(t testing.TB) error {
 func lateOrder(t testing.TB) error {
 	c := newCluster(t, 78, 3)
 	l, target, _ := c.startShard()
-	c.filter = func(_, to shard.NodeID, e *envelope) bool { return to != l.id && e.msg.Type != raftpb.MsgTimeoutNow }
+	c.filter = func(_, to shard.NodeID, e *envelope) bool {
+		return to != l.id && e.msg.GetType() != raftpb.MsgTimeoutNow
+	}
 	g := l.group(5)
 	g.TransferLeader(target.group(5).replica, func(error) {})
 	c.runFor(50 * time.Millisecond)
-	target.deliver(l.id, 5, raftpb.Message{Type: raftpb.MsgTimeoutNow, From: uint64(g.replica), To: uint64(target.group(5).replica), Term: g.Term()})
+	target.deliver(l.id, 5, plainMessage{Type: raftpb.MsgTimeoutNow, From: uint64(g.replica), To: uint64(target.group(5).replica), Term: g.Term()}.pb())
 	return c.leaseConflict(5, time.Second)
 }
 

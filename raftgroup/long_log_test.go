@@ -141,10 +141,10 @@ func TestLongLogCoversASnapshot(t *testing.T) {
 func (a *absence) catchUp() (most uint64) {
 	var acknowledged uint64
 	a.onSend = func(from *testNode, e *envelope) {
-		if m := &e.msg; from == a.far && isAcknowledgement(m) {
-			acknowledged = m.Index
-		} else if n := len(m.Entries); n > 0 {
-			most = max(most, m.Entries[n-1].Index-min(acknowledged, m.Index))
+		if m := e.msg; from == a.far && isAcknowledgement(m) {
+			acknowledged = m.GetIndex()
+		} else if n := len(m.GetEntries()); n > 0 {
+			most = max(most, m.GetEntries()[n-1].GetIndex()-min(acknowledged, m.GetIndex()))
 		}
 	}
 	a.far.start()
@@ -168,8 +168,8 @@ func TestLongLogIsSentToVotersInAWindow(t *testing.T) {
 
 func TestFormatOfHeartbeatWithHeldIndex(t *testing.T) {
 	s := goldentest.NewSamples(t, "v10_heartbeat", *update)
-	m := raftpb.Message{Type: raftpb.MsgHeartbeat, Commit: 999, RejectHint: 900}
-	if e, _, err := nextMessage(s.Bytes("heartbeat", goldenMessage("", &m, 0))); err != nil || e.msg.RejectHint != 900 {
+	m := plainMessage{Type: raftpb.MsgHeartbeat, Commit: 999, RejectHint: 900}.pb()
+	if e, _, err := nextMessage(s.Bytes("heartbeat", goldenMessage("", m, 0))); err != nil || e.msg.GetRejectHint() != 900 {
 		t.Errorf("decoded %+v, %v", e, err)
 	}
 	s.Check()

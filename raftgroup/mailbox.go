@@ -45,7 +45,7 @@ type mail struct {
 // storageResponse is raft's message to itself that a write of its log is durable, or applied.
 type storageResponse struct {
 	instance uint64 // of the RawNode that asked for the write
-	msg      raftpb.Message
+	msg      *raftpb.Message
 }
 
 // incomingMessage is a message from another replica.
@@ -56,7 +56,7 @@ type incomingMessage struct {
 	epoch    uint64 // in which this node supported the sender's when the message arrived; 0: it did not
 	promised uint64 // the epoch of the sender's promise, if this is an answer; 0: there is none
 	released uint64 // not 0 if replica msg.From does not lead any more; there is no other content then
-	msg      raftpb.Message
+	msg      *raftpb.Message
 }
 
 // request is something rare to do on a turn. Exactly one of its functions is called: run on a
@@ -189,7 +189,7 @@ func (g *Group) pushMessage(m incomingMessage) bool {
 		return false
 	}
 	g.mailbox.messages = append(g.mailbox.messages, m)
-	g.unlockAfterMessage(&m.msg)
+	g.unlockAfterMessage(m.msg)
 	return true
 }
 
@@ -200,7 +200,7 @@ func (g *Group) pushStorageResponse(instance uint64, m *raftpb.Message) {
 		g.mailbox.mu.Unlock()
 		return
 	}
-	g.mailbox.storageResponses = append(g.mailbox.storageResponses, storageResponse{instance, *m})
+	g.mailbox.storageResponses = append(g.mailbox.storageResponses, storageResponse{instance, m})
 	g.unlockAfterMessage(m)
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -47,23 +48,24 @@ func (g *Group) proposeMembership(term uint64, m *shard.MembershipChange, done f
 	}
 	cc := confChange(m)
 	cc.Context = shard.AppendMembershipChange(nil, m)
-	data, err := cc.Marshal()
+	data, err := proto.Marshal(cc)
 	if err != nil {
 		done(err)
 		return
 	}
-	entries := []raftpb.Entry{{Type: raftpb.EntryConfChangeV2, Data: data}}
-	if err := g.raft.Step(raftpb.Message{Type: raftpb.MsgProp, From: uint64(g.replica), Entries: entries}); err != nil {
+	entries := []*raftpb.Entry{{Type: raftpb.EntryConfChangeV2.Enum(), Data: data}}
+	q := &g.proposals
+	position, err := q.step(entries)
+	if err != nil {
 		done(fmt.Errorf("%w: %w", shard.ErrDropped, err))
 		return
 	}
-	// raft refuses a change by turning it into an empty normal entry, in our own slice.
-	if entries[0].Type != raftpb.EntryConfChangeV2 {
+	// raft refuses a change by putting an empty normal entry in its place, in our own slice.
+	if entries[0].GetType() != raftpb.EntryConfChangeV2 {
 		done(&shard.NotReadyError{Shard: g.shard, Reason: "raft refused the change: another one is unapplied, or the configuration is joint"})
 		return
 	}
-	q := &g.proposals
-	q.lastChange = Position{Index: entries[0].Index, Term: entries[0].Term}
+	q.lastChange = position
 	q.pending = append(q.pending, pendingEntry{position: q.lastChange, proposedAt: g.clock, membershipDone: done})
 }
 
@@ -138,19 +140,19 @@ func (g *Group) checkMajority(f *followers, after *shard.Descriptor) error {
 
 // confChange returns raft's form of a membership change. Joint configurations are left
 // explicitly, never by raft itself.
-func confChange(m *shard.MembershipChange) raftpb.ConfChangeV2 {
-	var cc raftpb.ConfChangeV2
+func confChange(m *shard.MembershipChange) *raftpb.ConfChangeV2 {
+	cc := &raftpb.ConfChangeV2{Transition: raftpb.ConfChangeTransitionAuto.Enum()} // the stored form has every field
 	for _, c := range m.Changes {
-		one := raftpb.ConfChangeSingle{NodeID: uint64(c.Replica)}
+		one := &raftpb.ConfChangeSingle{NodeId: new(uint64(c.Replica))}
 		switch c.Kind {
 		case shard.AddLearner:
-			one.Type = raftpb.ConfChangeAddLearnerNode
+			one.Type = raftpb.ConfChangeAddLearnerNode.Enum()
 		case shard.RemoveLearner:
-			one.Type = raftpb.ConfChangeRemoveNode
+			one.Type = raftpb.ConfChangeRemoveNode.Enum()
 		case shard.Promote:
-			one.Type, cc.Transition = raftpb.ConfChangeAddNode, raftpb.ConfChangeTransitionJointExplicit
+			one.Type, cc.Transition = raftpb.ConfChangeAddNode.Enum(), raftpb.ConfChangeTransitionJointExplicit.Enum()
 		case shard.Demote:
-			one.Type, cc.Transition = raftpb.ConfChangeAddLearnerNode, raftpb.ConfChangeTransitionJointExplicit
+			one.Type, cc.Transition = raftpb.ConfChangeAddLearnerNode.Enum(), raftpb.ConfChangeTransitionJointExplicit.Enum()
 		case shard.LeaveJoint:
 			continue // raft leaves a joint configuration by a change without changes
 		}

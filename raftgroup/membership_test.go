@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -158,13 +159,12 @@ func TestSilentRefusalIsNoticed(t *testing.T) {
 		Changes: []shard.Change{{Kind: shard.AddLearner, Replica: 3, Node: 9}}}
 	cc := confChange(&change)
 	cc.Context = shard.AppendMembershipChange(nil, &change)
-	data, err := cc.Marshal()
+	data, err := proto.Marshal(cc)
 	if err != nil {
 		t.Fatal(err)
 	}
 	// One that the group does not know of.
-	if err := g.raft.Step(raftpb.Message{Type: raftpb.MsgProp, From: uint64(g.replica),
-		Entries: []raftpb.Entry{{Type: raftpb.EntryConfChangeV2, Data: data}}}); err != nil {
+	if _, err := g.proposals.step([]*raftpb.Entry{plainEntry{Type: raftpb.EntryConfChangeV2, Data: data}.pb()}); err != nil {
 		t.Fatal(err)
 	}
 	o := &outcome{}
@@ -179,23 +179,23 @@ func TestUninitializedReplica(t *testing.T) {
 	c := newCluster(t, 23, 2)
 	c.start()
 	n := c.node(2)
-	deliver := func(m raftpb.Message) {
-		m.From, m.To = 1, 2
+	deliver := func(m *raftpb.Message) {
+		m.From, m.To = new(uint64(1)), new(uint64(2))
 		n.deliver(1, 7, m)
 	}
-	var votes []raftpb.Message
+	var votes []*raftpb.Message
 	c.onSend = func(from *testNode, e *envelope) {
-		if from == n && e.msg.Type == raftpb.MsgVoteResp {
+		if from == n && e.msg.GetType() == raftpb.MsgVoteResp {
 			votes = append(votes, e.msg)
 		}
 	}
-	deliver(raftpb.Message{Type: raftpb.MsgAppResp, Term: 4, Index: 12})
+	deliver(plainMessage{Type: raftpb.MsgAppResp, Term: 4, Index: 12}.pb())
 	if _, ok := n.host.Group(7); ok {
 		t.Fatal("a response created a replica")
 	}
-	deliver(raftpb.Message{Type: raftpb.MsgVote, Term: 4, Index: 12, LogTerm: 3})
+	deliver(plainMessage{Type: raftpb.MsgVote, Term: 4, Index: 12, LogTerm: 3}.pb())
 	c.until("it votes", func() bool { return len(votes) == 1 })
-	if votes[0].Reject || n.group(7).Status().Leading {
+	if votes[0].GetReject() || n.group(7).Status().Leading {
 		t.Errorf("vote %+v", votes[0])
 	}
 	c.runFor(10 * time.Second)
@@ -209,20 +209,20 @@ func TestUninitializedReplica(t *testing.T) {
 	}
 	c.runFor(3 * time.Second) // a node that may have made promises does not vote at first
 	// It must not vote for another in the same term.
-	deliver(raftpb.Message{Type: raftpb.MsgVote, Term: 4, Index: 12, LogTerm: 3})
-	m := raftpb.Message{Type: raftpb.MsgVote, From: 3, To: 2, Term: 4, Index: 12, LogTerm: 3}
+	deliver(plainMessage{Type: raftpb.MsgVote, Term: 4, Index: 12, LogTerm: 3}.pb())
+	m := plainMessage{Type: raftpb.MsgVote, From: 3, To: 2, Term: 4, Index: 12, LogTerm: 3}.pb()
 	n.deliver(1, 7, m)
 	c.until("it answers", func() bool { return len(votes) >= 2 })
 	c.runFor(time.Second)
 	for _, v := range votes[1:] {
-		if v.Reject != (v.To == 3) {
+		if v.GetReject() != (v.GetTo() == 3) {
 			t.Errorf("vote %+v", v)
 		}
 	}
 	// Messages to other replica IDs of the shard are dropped.
 	dropped := n.host.Stats().MessagesDropped
 	for _, to := range []uint64{1, 3} {
-		m := raftpb.Message{Type: raftpb.MsgHeartbeat, From: 4, To: to, Term: 9}
+		m := plainMessage{Type: raftpb.MsgHeartbeat, From: 4, To: to, Term: 9}.pb()
 		n.deliver(1, 7, m)
 	}
 	if got := n.host.Stats().MessagesDropped - dropped; got != 2 {

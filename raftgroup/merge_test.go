@@ -89,7 +89,7 @@ func crashBeforeRightIsErased(t testing.TB) error {
 	n.absorb()
 	n.crash()
 	n.start()
-	n.deliver(2, 5, raftpb.Message{Type: raftpb.MsgHeartbeat, From: 2, To: 1, Term: 9})
+	n.deliver(2, 5, plainMessage{Type: raftpb.MsgHeartbeat, From: 2, To: 1, Term: 9}.pb())
 	if records, err := n.engine.ReplicasWithAbsorbed(); err != nil || len(records) > 0 || fmt.Sprint(n.holds(5)) != "[data]" {
 		return fmt.Errorf("after the start the node has %v, and the records %v: %v", n.holds(5), records, err)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage"
 	"github.com/kiloraft/kiloraft/storage/entrycompression"
 )
 
@@ -62,7 +63,9 @@ const (
 	fieldPromise  byte = 16
 	fieldsAll          = fieldReject | fieldContext | fieldEntries | fieldSnapshot | fieldPromise
 
-	// contextBytesMax bounds a message's context. raft's own and ours have at most 24 bytes.
+	// messageOverhead is the memory that a message takes in a mailbox, besides its entries.
+	messageOverhead = 384
+	// contextBytesMax bounds a message's context. No release sends more than 24 bytes.
 	contextBytesMax  = 64
 	datagramBytesMax = 256
 	// membersMax bounds each list of a configuration.
@@ -94,10 +97,10 @@ type envelope struct {
 	released uint64
 	support  supportMessage
 	rollCall rollcall.Message
-	missed   shard.NodeID // not 0 if the sender misses that node
-	promised uint64       // the epoch of the sender's promise, or 0
-	msg      raftpb.Message
-	bytes    int64 // of memory, for the host's budget
+	missed   shard.NodeID    // not 0 if the sender misses that node
+	promised uint64          // the epoch of the sender's promise, or 0
+	msg      *raftpb.Message // nil if it is none of raft's
+	bytes    int64           // of memory, for the host's budget
 }
 
 // supportMessage is a request for support, or an answer to one (support.go).
@@ -109,10 +112,7 @@ type supportMessage struct {
 	disturbed   bool   // of an answer: its sender is; see resign.go
 }
 
-func (e *envelope) isRaft() bool {
-	return e.datagram == nil && e.nextAllowed == 0 && !e.inquiry && e.released == 0 &&
-		e.support.incarnation == 0 && e.missed == 0 && e.rollCall.Kind == 0
-}
+func (e *envelope) isRaft() bool { return e.msg != nil }
 
 // mayTravel reports whether messages of a type are accepted from the network. Forwarded proposals
 // and transfers are not used. MsgReadIndex and its response must not be accepted: a successor
@@ -139,7 +139,8 @@ func fieldBytes(n int) int { return codec.UvarintLen(uint64(n)) + n }
 
 // messageBytes returns the encoded size of m without its length. startKey may be empty.
 func messageBytes(id shard.ID, startKey []byte, m *raftpb.Message, promised uint64) int {
-	n := 3 + uvarintsBytes(uint64(id), m.From, m.To, m.Term, m.LogTerm, m.Index, m.Commit, m.RejectHint)
+	n := 3 + uvarintsBytes(uint64(id), m.GetFrom(), m.GetTo(), m.GetTerm(),
+		m.GetLogTerm(), m.GetIndex(), m.GetCommit(), m.GetRejectHint())
 	if len(startKey) > 0 {
 		n += fieldBytes(len(startKey))
 	}
@@ -152,14 +153,14 @@ func messageBytes(id shard.ID, startKey []byte, m *raftpb.Message, promised uint
 	if len(m.Entries) > 0 {
 		n += codec.UvarintLen(uint64(len(m.Entries)))
 		for i := range m.Entries {
-			e := &m.Entries[i]
-			n += 1 + codec.UvarintLen(e.Term) + fieldBytes(len(e.Data))
+			e := m.Entries[i]
+			n += 1 + codec.UvarintLen(e.GetTerm()) + fieldBytes(len(e.Data))
 		}
 	}
 	if m.Snapshot != nil {
-		md := &m.Snapshot.Metadata
-		n += uvarintsBytes(md.Index, md.Term)
-		for _, list := range confLists(&md.ConfState) {
+		md := m.Snapshot.Metadata
+		n += uvarintsBytes(md.GetIndex(), md.GetTerm())
+		for _, list := range confLists(md.ConfState) {
 			n += codec.UvarintLen(uint64(len(*list))) + uvarintsBytes(*list...)
 		}
 	}
@@ -178,12 +179,12 @@ func appendMessage(b []byte, id shard.ID, startKey []byte, m *raftpb.Message, pr
 		flags = flagStartKey
 	}
 	b = append(b, flags)
-	b = codec.AppendUvarints(b, uint64(id), m.From, m.To)
+	b = codec.AppendUvarints(b, uint64(id), m.GetFrom(), m.GetTo())
 	if len(startKey) > 0 {
 		b = codec.AppendBytes(b, startKey)
 	}
 	var fields byte
-	if m.Reject {
+	if m.GetReject() {
 		fields |= fieldReject
 	}
 	if len(m.Context) > 0 {
@@ -198,8 +199,8 @@ func appendMessage(b []byte, id shard.ID, startKey []byte, m *raftpb.Message, pr
 	if promised != 0 {
 		fields |= fieldPromise
 	}
-	b = append(b, byte(m.Type), fields)
-	b = codec.AppendUvarints(b, m.Term, m.LogTerm, m.Index, m.Commit, m.RejectHint)
+	b = append(b, byte(m.GetType()), fields)
+	b = codec.AppendUvarints(b, m.GetTerm(), m.GetLogTerm(), m.GetIndex(), m.GetCommit(), m.GetRejectHint())
 	if len(m.Context) > 0 {
 		b = codec.AppendBytes(b, m.Context)
 	}
@@ -209,16 +210,16 @@ func appendMessage(b []byte, id shard.ID, startKey []byte, m *raftpb.Message, pr
 	if len(m.Entries) > 0 {
 		b = binary.AppendUvarint(b, uint64(len(m.Entries)))
 		for i := range m.Entries {
-			e := &m.Entries[i]
-			b = append(b, byte(e.Type))
-			b = binary.AppendUvarint(b, e.Term)
+			e := m.Entries[i]
+			b = append(b, byte(e.GetType()))
+			b = binary.AppendUvarint(b, e.GetTerm())
 			b = codec.AppendBytes(b, e.Data)
 		}
 	}
 	if m.Snapshot != nil {
-		md := &m.Snapshot.Metadata
-		b = codec.AppendUvarints(b, md.Index, md.Term)
-		for _, list := range confLists(&md.ConfState) {
+		md := m.Snapshot.Metadata
+		b = codec.AppendUvarints(b, md.GetIndex(), md.GetTerm())
+		for _, list := range confLists(md.ConfState) {
 			b = binary.AppendUvarint(b, uint64(len(*list)))
 			b = codec.AppendUvarints(b, *list...)
 		}
@@ -278,52 +279,20 @@ func appendNumbers(b []byte, flag byte, values ...uint64) []byte {
 // nextMessage decodes the first message of a frame, and returns the rest of the frame. Only a
 // datagram shares memory with the frame. Errors wrap shard.ErrMalformed.
 func nextMessage(frame []byte) (e envelope, rest []byte, err error) {
-	var r messageReader
-	rest, err = r.next(frame, &e)
-	return e, rest, err
-}
-
-// next is nextMessage for an envelope that is zero.
-func (r *messageReader) next(frame []byte, e *envelope) (rest []byte, err error) {
 	f := codec.NewReader(frame)
-	r.Reader = codec.NewReader(f.Bytes())
+	r := messageReader{codec.NewReader(f.Bytes())}
 	if rest, err = f.Rest(), f.Err(); err == nil {
-		r.restBytes = len(rest)
-		r.envelope(e)
+		r.envelope(&e)
 		err = r.Done()
 	}
 	if err != nil {
-		return rest, fmt.Errorf("raft message: %w", err)
+		return e, rest, fmt.Errorf("raft message: %w", err)
 	}
-	return rest, nil
+	return e, rest, nil
 }
 
-// messageReader reads the messages of one frame.
-type messageReader struct {
-	codec.Reader                // of the current message
-	restBytes    int            // of the frame, after that message
-	unused       []raftpb.Entry // see newEntries
-}
-
-// With many groups most appends have one small entry. Those of a frame share an array. So a message that waits in a
-// mailbox may keep the data of others in memory, but at most 32 KiB.
-const (
-	sharedEntriesMax    = 16
-	sharedEntryBytesMax = 2 << 10
-)
-
-// newEntries returns an empty slice for the n entries that follow.
-func (r *messageReader) newEntries(n uint64) []raftpb.Entry {
-	if n > 1 || r.Len() > sharedEntryBytesMax {
-		return make([]raftpb.Entry, 0, min(n, 1024))
-	}
-	if len(r.unused) == 0 {
-		r.unused = make([]raftpb.Entry, min(1+r.restBytes/r.Len(), sharedEntriesMax))
-	}
-	entries := r.unused[:0:1]
-	r.unused = r.unused[1:]
-	return entries
-}
+// messageReader reads one message.
+type messageReader struct{ codec.Reader }
 
 // position reads an index or a term.
 func (r *messageReader) position() uint64 {
@@ -405,23 +374,20 @@ func (r *messageReader) envelope(e *envelope) {
 	if flags&flagStartKey != 0 {
 		e.startKey = r.copyBytes(shard.KeyBytesMax + 1)
 	}
-	m := &e.msg
-	m.From, m.To = uint64(e.from), uint64(e.to)
-	m.Type = raftpb.MessageType(r.Byte())
-	if !mayTravel(m.Type) {
-		r.Fail("type %d does not travel", m.Type)
+	kind := raftpb.MessageType(r.Byte())
+	if !mayTravel(kind) {
+		r.Fail("type %d does not travel", kind)
 	}
 	fields := r.Byte()
 	if fields&^fieldsAll != 0 {
 		r.Fail("fields %#x", fields)
 	}
-	m.Reject = fields&fieldReject != 0
-	m.Term, m.LogTerm, m.Index = r.position(), r.position(), r.position()
-	m.Commit, m.RejectHint = r.position(), r.position()
-	if m.Term == 0 && m.Type != raftpb.MsgReadIndex {
+	m := newMessage(messageFields{kind: kind, from: uint64(e.from), to: uint64(e.to), reject: fields&fieldReject != 0,
+		term: r.position(), logTerm: r.position(), index: r.position(), commit: r.position(), rejectHint: r.position()})
+	if m.GetTerm() == 0 {
 		r.Fail("term 0") // raft would take it for a local message
 	}
-	e.bytes = 128
+	e.msg, e.bytes = m, messageOverhead
 	if fields&fieldContext != 0 {
 		m.Context = r.copyBytes(contextBytesMax)
 	}
@@ -429,13 +395,13 @@ func (r *messageReader) envelope(e *envelope) {
 		e.promised = r.position()
 	}
 	if fields&fieldEntries != 0 {
-		if m.Type != raftpb.MsgApp && m.Type != raftpb.MsgReadIndex && m.Type != raftpb.MsgReadIndexResp {
-			r.Fail("entries in a message of type %d", m.Type)
+		if kind != raftpb.MsgApp {
+			r.Fail("entries in a message of type %d", kind)
 		}
 		e.bytes += r.entries(m)
 	}
-	if (fields&fieldSnapshot != 0) != (m.Type == raftpb.MsgSnap) {
-		r.Fail("snapshot and type %d", m.Type)
+	if (fields&fieldSnapshot != 0) != (kind == raftpb.MsgSnap) {
+		r.Fail("snapshot and type %d", kind)
 	}
 	if fields&fieldSnapshot != 0 && r.Err() == nil {
 		r.snapshot(m)
@@ -462,15 +428,15 @@ func (r *messageReader) entries(m *raftpb.Message) int64 {
 		r.Fail("%d entries in %d bytes", n, r.Len())
 		return 0
 	}
-	entries := r.newEntries(n)
-	total, term := 0, m.LogTerm
+	entries := make([]*raftpb.Entry, 0, min(n, 1024))
+	total, term := 0, m.GetLogTerm()
 	for i := range n {
-		e := raftpb.Entry{Type: raftpb.EntryType(r.Byte()), Term: r.position(), Index: m.Index + 1 + i}
-		e.Data = r.Bytes()
-		if e.Type != raftpb.EntryNormal && e.Type != raftpb.EntryConfChangeV2 || e.Term < term || e.Term > m.Term {
-			r.Fail("entry of type %d and term %d", e.Type, e.Term)
+		e := storage.NewEntry(raftpb.EntryType(r.Byte()), r.position(), m.GetIndex()+1+i, r.Bytes())
+		known := e.GetType() == raftpb.EntryNormal || e.GetType() == raftpb.EntryConfChangeV2
+		if !known || e.GetTerm() < term || e.GetTerm() > m.GetTerm() {
+			r.Fail("entry of type %d and term %d", e.GetType(), e.GetTerm())
 		}
-		if e.Type == raftpb.EntryNormal && entrycompression.IsCompressed(e.Data) {
+		if e.GetType() == raftpb.EntryNormal && entrycompression.IsCompressed(e.Data) {
 			// The leader sends it again, whereas a damaged entry in the log would stop the replica.
 			if err := entrycompression.Check(e.Data); err != nil {
 				r.Fail("compressed entry: %v", err)
@@ -479,13 +445,13 @@ func (r *messageReader) entries(m *raftpb.Message) int64 {
 		if r.Err() != nil {
 			return 0
 		}
-		term = e.Term
+		term = e.GetTerm()
 		total += len(e.Data)
 		entries = append(entries, e)
 	}
 	arena := make([]byte, 0, total)
 	for i := range entries {
-		if e := &entries[i]; len(e.Data) > 0 {
+		if e := entries[i]; len(e.Data) > 0 {
 			at := len(arena)
 			arena = append(arena, e.Data...)
 			e.Data = arena[at:len(arena):len(arena)]
@@ -494,13 +460,13 @@ func (r *messageReader) entries(m *raftpb.Message) int64 {
 		}
 	}
 	m.Entries = entries
-	return int64(total) + 64*int64(len(entries))
+	return int64(total) + storage.EntryOverhead*int64(len(entries))
 }
 
 func (r *messageReader) snapshot(m *raftpb.Message) {
-	s := &raftpb.Snapshot{}
-	s.Metadata.Index, s.Metadata.Term = r.position(), r.position()
-	for _, list := range confLists(&s.Metadata.ConfState) {
+	s := raftpb.EnsureSnapshot(nil)
+	s.Metadata.Index, s.Metadata.Term = new(r.position()), new(r.position())
+	for _, list := range confLists(s.Metadata.ConfState) {
 		n := r.Uvarint()
 		if n > membersMax {
 			r.Fail("%d members", n)
@@ -510,8 +476,8 @@ func (r *messageReader) snapshot(m *raftpb.Message) {
 			*list = append(*list, r.Uvarint())
 		}
 	}
-	if s.Metadata.Index == 0 || s.Metadata.Term == 0 || s.Metadata.Term > m.Term {
-		r.Fail("snapshot at index %d and term %d", s.Metadata.Index, s.Metadata.Term)
+	if s.Metadata.GetIndex() == 0 || s.Metadata.GetTerm() == 0 || s.Metadata.GetTerm() > m.GetTerm() {
+		r.Fail("snapshot at index %d and term %d", s.Metadata.GetIndex(), s.Metadata.GetTerm())
 	}
 	m.Snapshot = s
 }

@@ -17,21 +17,22 @@ import (
 
 func quietLogger() raft.Logger { return raftLogger{log: slog.New(slog.DiscardHandler)} }
 
-func sampleMessages() []raftpb.Message {
-	return []raftpb.Message{
-		{Type: raftpb.MsgHeartbeat, From: 1, To: 2, Term: 7, Commit: 300, Context: bytes.Repeat([]byte{9}, 24)},
-		{Type: raftpb.MsgHeartbeatResp, From: 2, To: 1, Term: 7},
-		{Type: raftpb.MsgApp, From: 1, To: 2, Term: 7, LogTerm: 6, Index: 1000, Commit: 990, Entries: []raftpb.Entry{
-			{Type: raftpb.EntryNormal, Term: 6, Index: 1001, Data: []byte("one")},
-			{Type: raftpb.EntryConfChangeV2, Term: 7, Index: 1002, Data: bytes.Repeat([]byte("x"), 300)},
-			{Type: raftpb.EntryNormal, Term: 7, Index: 1003},
-		}},
-		{Type: raftpb.MsgAppResp, From: 2, To: 1, Term: 7, Index: 1003, Reject: true, RejectHint: 900, LogTerm: 5},
-		{Type: raftpb.MsgVote, From: 3, To: 2, Term: 8, Index: 1003, LogTerm: 7, Context: []byte("CampaignTransfer")},
-		{Type: raftpb.MsgPreVoteResp, From: 2, To: 3, Term: 9},
-		{Type: raftpb.MsgTimeoutNow, From: 2, To: 3, Term: 9},
-		{Type: raftpb.MsgSnap, From: 2, To: 3, Term: 9, Snapshot: &raftpb.Snapshot{Metadata: raftpb.SnapshotMetadata{Index: 50, Term: 4,
-			ConfState: raftpb.ConfState{Voters: []uint64{1, 2}, VotersOutgoing: []uint64{1, 4}, Learners: []uint64{3}, LearnersNext: []uint64{4}}}}},
+func sampleMessages() []*raftpb.Message {
+	return []*raftpb.Message{
+		plainMessage{Type: raftpb.MsgHeartbeat, From: 1, To: 2, Term: 7, Commit: 300, Context: bytes.Repeat([]byte{9}, 24)}.pb(),
+		plainMessage{Type: raftpb.MsgHeartbeatResp, From: 2, To: 1, Term: 7}.pb(),
+		plainMessage{Type: raftpb.MsgApp, From: 1, To: 2, Term: 7, LogTerm: 6, Index: 1000, Commit: 990, Entries: []*raftpb.Entry{
+			plainEntry{Type: raftpb.EntryNormal, Term: 6, Index: 1001, Data: []byte("one")}.pb(),
+			plainEntry{Type: raftpb.EntryConfChangeV2, Term: 7, Index: 1002, Data: bytes.Repeat([]byte("x"), 300)}.pb(),
+			plainEntry{Type: raftpb.EntryNormal, Term: 7, Index: 1003}.pb(),
+		}}.pb(),
+		plainMessage{Type: raftpb.MsgAppResp, From: 2, To: 1, Term: 7, Index: 1003, Reject: true, RejectHint: 900, LogTerm: 5}.pb(),
+		plainMessage{Type: raftpb.MsgVote, From: 3, To: 2, Term: 8, Index: 1003, LogTerm: 7, Context: []byte("CampaignTransfer")}.pb(),
+		plainMessage{Type: raftpb.MsgPreVoteResp, From: 2, To: 3, Term: 9}.pb(),
+		plainMessage{Type: raftpb.MsgTimeoutNow, From: 2, To: 3, Term: 9}.pb(),
+		plainMessage{Type: raftpb.MsgSnap, From: 2, To: 3, Term: 9, Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: new(uint64(50)), Term: new(uint64(4)),
+			ConfState: &raftpb.ConfState{Voters: []uint64{1, 2}, VotersOutgoing: []uint64{1, 4}, Learners: []uint64{3}, LearnersNext: []uint64{4},
+				AutoLeave: new(false)}}}}.pb(),
 	}
 }
 
@@ -39,10 +40,10 @@ func TestMessagesRoundTrip(t *testing.T) {
 	var frame []byte
 	startKeys, promises := [][]byte{nil, []byte("\x02start")}, []uint64{0, 7, 3 << 32}
 	for i, m := range sampleMessages() {
-		size, before := messageBytes(shard.ID(300+i), startKeys[i%2], &m, promises[i%3]), len(frame)
-		frame = appendMessage(frame, shard.ID(300+i), startKeys[i%2], &m, promises[i%3], size)
+		size, before := messageBytes(shard.ID(300+i), startKeys[i%2], m, promises[i%3]), len(frame)
+		frame = appendMessage(frame, shard.ID(300+i), startKeys[i%2], m, promises[i%3], size)
 		if got := len(frame) - before - codec.UvarintLen(uint64(size)); got != size {
-			t.Errorf("%v: %d bytes, announced %d", m.Type, got, size)
+			t.Errorf("%v: %d bytes, announced %d", m.GetType(), got, size)
 		}
 	}
 	for i, want := range sampleMessages() {
@@ -50,7 +51,7 @@ func TestMessagesRoundTrip(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if e.shard != shard.ID(300+i) || uint64(e.from) != want.From || uint64(e.to) != want.To || !reflect.DeepEqual(e.msg, want) || !bytes.Equal(e.startKey, startKeys[i%2]) || e.promised != promises[i%3] {
+		if e.shard != shard.ID(300+i) || uint64(e.from) != want.GetFrom() || uint64(e.to) != want.GetTo() || !reflect.DeepEqual(e.msg, want) || !bytes.Equal(e.startKey, startKeys[i%2]) || e.promised != promises[i%3] {
 			t.Errorf("message %d arrived as %+v, want %+v", i, e, want)
 		}
 		frame = rest
@@ -62,7 +63,7 @@ func TestMessagesRoundTrip(t *testing.T) {
 
 func TestDecodedMessageDoesNotAliasFrame(t *testing.T) {
 	m := sampleMessages()[2]
-	frame := appendMessage(nil, 5, nil, &m, 0, messageBytes(5, nil, &m, 0))
+	frame := appendMessage(nil, 5, nil, m, 0, messageBytes(5, nil, m, 0))
 	e, _, err := nextMessage(frame)
 	if err != nil {
 		t.Fatal(err)
@@ -76,32 +77,32 @@ func TestDecodedMessageDoesNotAliasFrame(t *testing.T) {
 // Messages that are cut short are refused, and types that must not travel.
 func TestMalformedMessagesAreRefused(t *testing.T) {
 	for _, m := range sampleMessages() {
-		frame := appendMessage(nil, 5, nil, &m, 0, messageBytes(5, nil, &m, 0))
+		frame := appendMessage(nil, 5, nil, m, 0, messageBytes(5, nil, m, 0))
 		for cut := range len(frame) {
 			if _, _, err := nextMessage(frame[:cut]); !errors.Is(err, shard.ErrMalformed) {
-				t.Errorf("%v cut to %d of %d bytes: %v", m.Type, cut, len(frame), err)
+				t.Errorf("%v cut to %d of %d bytes: %v", m.GetType(), cut, len(frame), err)
 			}
 		}
 	}
 	for _, typ := range []raftpb.MessageType{raftpb.MsgHup, raftpb.MsgProp, raftpb.MsgReadIndex, raftpb.MsgReadIndexResp,
 		raftpb.MsgStorageAppend, raftpb.MsgStorageAppendResp, raftpb.MsgStorageApply, raftpb.MsgTransferLeader, 99} {
-		m := raftpb.Message{Type: typ, From: 1, To: 2, Term: 3}
-		if _, _, err := nextMessage(appendMessage(nil, 5, nil, &m, 0, messageBytes(5, nil, &m, 0))); !errors.Is(err, shard.ErrMalformed) {
+		m := plainMessage{Type: typ, From: 1, To: 2, Term: 3}.pb()
+		if _, _, err := nextMessage(appendMessage(nil, 5, nil, m, 0, messageBytes(5, nil, m, 0))); !errors.Is(err, shard.ErrMalformed) {
 			t.Errorf("%v: %v", typ, err)
 		}
 	}
-	for name, m := range map[string]raftpb.Message{
-		"term 0":             {Type: raftpb.MsgHeartbeat, From: 1, To: 2},
-		"to itself":          {Type: raftpb.MsgHeartbeat, From: 2, To: 2, Term: 1},
-		"no sender":          {Type: raftpb.MsgHeartbeat, To: 2, Term: 1},
-		"entries decreasing": {Type: raftpb.MsgApp, From: 1, To: 2, Term: 5, LogTerm: 4, Entries: []raftpb.Entry{{Term: 3}}},
-		"entries ahead":      {Type: raftpb.MsgApp, From: 1, To: 2, Term: 5, LogTerm: 4, Entries: []raftpb.Entry{{Term: 6}}},
-		"entries elsewhere":  {Type: raftpb.MsgHeartbeat, From: 1, To: 2, Term: 5, Entries: []raftpb.Entry{{Term: 5}}},
-		"huge index":         {Type: raftpb.MsgApp, From: 1, To: 2, Term: 5, Index: 1 << 63},
-		"snapshot elsewhere": {Type: raftpb.MsgApp, From: 1, To: 2, Term: 5, Snapshot: &raftpb.Snapshot{}},
-		"no snapshot":        {Type: raftpb.MsgSnap, From: 1, To: 2, Term: 5},
+	for name, m := range map[string]*raftpb.Message{
+		"term 0":             plainMessage{Type: raftpb.MsgHeartbeat, From: 1, To: 2}.pb(),
+		"to itself":          plainMessage{Type: raftpb.MsgHeartbeat, From: 2, To: 2, Term: 1}.pb(),
+		"no sender":          plainMessage{Type: raftpb.MsgHeartbeat, To: 2, Term: 1}.pb(),
+		"entries decreasing": plainMessage{Type: raftpb.MsgApp, From: 1, To: 2, Term: 5, LogTerm: 4, Entries: []*raftpb.Entry{plainEntry{Term: 3}.pb()}}.pb(),
+		"entries ahead":      plainMessage{Type: raftpb.MsgApp, From: 1, To: 2, Term: 5, LogTerm: 4, Entries: []*raftpb.Entry{plainEntry{Term: 6}.pb()}}.pb(),
+		"entries elsewhere":  plainMessage{Type: raftpb.MsgHeartbeat, From: 1, To: 2, Term: 5, Entries: []*raftpb.Entry{plainEntry{Term: 5}.pb()}}.pb(),
+		"huge index":         plainMessage{Type: raftpb.MsgApp, From: 1, To: 2, Term: 5, Index: 1 << 63}.pb(),
+		"snapshot elsewhere": plainMessage{Type: raftpb.MsgApp, From: 1, To: 2, Term: 5, Snapshot: raftpb.EnsureSnapshot(nil)}.pb(),
+		"no snapshot":        plainMessage{Type: raftpb.MsgSnap, From: 1, To: 2, Term: 5}.pb(),
 	} {
-		if _, _, err := nextMessage(appendMessage(nil, 5, nil, &m, 0, messageBytes(5, nil, &m, 0))); !errors.Is(err, shard.ErrMalformed) {
+		if _, _, err := nextMessage(appendMessage(nil, 5, nil, m, 0, messageBytes(5, nil, m, 0))); !errors.Is(err, shard.ErrMalformed) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -110,7 +111,7 @@ func TestMalformedMessagesAreRefused(t *testing.T) {
 // TestOtherMessagesRoundTrip: removals, releases and support share frames with raft's messages.
 func TestOtherMessagesRoundTrip(t *testing.T) {
 	m := sampleMessages()[0]
-	frame := appendMessage(nil, 5, nil, &m, 0, messageBytes(5, nil, &m, 0))
+	frame := appendMessage(nil, 5, nil, m, 0, messageBytes(5, nil, m, 0))
 	frame = appendRemovalNotice(frame, 1<<40, 300, 301)
 	frame = appendRemovalInquiry(frame, 6, 7)
 	frame = appendRelease(frame, 5, 6, 7)
@@ -162,7 +163,7 @@ func TestOtherMessagesRoundTrip(t *testing.T) {
 
 func FuzzMessage(f *testing.F) {
 	for _, m := range sampleMessages() {
-		f.Add(appendMessage(nil, 5, nil, &m, 0, messageBytes(5, nil, &m, 0)))
+		f.Add(appendMessage(nil, 5, nil, m, 0, messageBytes(5, nil, m, 0)))
 	}
 	f.Add(appendDatagram(nil, []byte("note")))
 	f.Add(appendRemovalNotice(nil, 300, 7, 1<<40))
@@ -196,7 +197,7 @@ func FuzzMessage(f *testing.F) {
 		case e.support.incarnation != 0:
 			again = appendSupport(nil, e.support)
 		default:
-			again = appendMessage(nil, e.shard, e.startKey, &e.msg, e.promised, messageBytes(e.shard, e.startKey, &e.msg, e.promised))
+			again = appendMessage(nil, e.shard, e.startKey, e.msg, e.promised, messageBytes(e.shard, e.startKey, e.msg, e.promised))
 		}
 		if !e.isRaft() && e.datagram == nil {
 			if len(again) > removalBytesMax {
@@ -256,27 +257,12 @@ func TestOperationsArePackedAndUnpacked(t *testing.T) {
 	}
 }
 
-// Small appends of a frame share an array of entries. raft may append to the slice of each.
-func TestAppendsOfAFrameShareAnArray(t *testing.T) {
-	var frame []byte
-	decoded := make([]envelope, 2*sharedEntriesMax)
-	for i := range uint64(len(decoded)) {
-		m := raftpb.Message{Type: raftpb.MsgApp, From: 1, To: 2, Term: 3, Index: i, Entries: []raftpb.Entry{{Term: 3, Data: []byte{entryFormat, byte(i)}}}}
-		frame = appendMessage(frame, 5, nil, &m, 0, messageBytes(5, nil, &m, 0))
-	}
-	var r messageReader
-	for i := range decoded {
-		var err error
-		if frame, err = r.next(frame, &decoded[i]); err != nil {
-			t.Fatal(err)
-		}
-		if want := sharedEntriesMax - 1 - i%sharedEntriesMax; len(r.unused) != want {
-			t.Errorf("message %d leaves %d entries unused, want %d", i, len(r.unused), want)
-		}
-	}
-	for i := range decoded {
-		if e := decoded[i].msg.Entries; cap(e) != 1 || e[0].Index != uint64(i+1) || e[0].Data[1] != byte(i) {
-			t.Errorf("message %d has the entries %v, and room for %d", i, e, cap(e))
+func TestDecodingTakesFewAllocations(t *testing.T) {
+	for i, want := range map[int]float64{1: 1, 2: 6} { // a message; with a slice, three entries and their data
+		m := sampleMessages()[i]
+		frame := appendMessage(nil, 5, nil, m, 0, messageBytes(5, nil, m, 0))
+		if got := testing.AllocsPerRun(10, func() { _, _, _ = nextMessage(frame) }); got > want {
+			t.Errorf("%v: %v allocations, want %v", m.GetType(), got, want)
 		}
 	}
 }

@@ -33,8 +33,8 @@ func TestMailTakenWithLargeSnapshotWaits(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := raftpb.Message{Type: raftpb.MsgApp, From: uint64(l.id), To: uint64(far.id), Term: l.machine(5).leadership.Term,
-		Index: at.Applied, LogTerm: at.AppliedTerm, Entries: entries}
+	m := plainMessage{Type: raftpb.MsgApp, From: uint64(l.id), To: uint64(far.id), Term: l.machine(5).leadership.Term,
+		Index: at.Applied, LogTerm: at.AppliedTerm, Entries: entries}.pb()
 	far.deliver(l.id, 5, m)
 	c.until("the snapshot is installed", func() bool { return far.machine(5).installs > 0 && !g.incomingSnapshot.receiving.Load() })
 	c.put(5, "after=snapshot")

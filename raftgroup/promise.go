@@ -55,9 +55,9 @@ func isForced(m *raftpb.Message) bool { return string(m.Context) == transferCont
 // must not answer, or a pre-vote that it must not count. Votes that raft refuses need no protection.
 func (g *Group) mayAnswer(m *raftpb.Message) bool {
 	p := g.promise
-	switch m.Type {
+	switch m.GetType() {
 	case raftpb.MsgTimeoutNow:
-		if p.term != 0 && m.Term >= p.term {
+		if p.term != 0 && m.GetTerm() >= p.term {
 			g.endPromise()
 		}
 		return !g.host.support.resigned.Load() // it would step down at once
@@ -75,11 +75,11 @@ func (g *Group) mayAnswer(m *raftpb.Message) bool {
 		g.heardCandidate(m)
 		return true
 	}
-	over := m.Term > p.term && (isForced(m) || m.LogTerm > p.term)
+	over := m.GetTerm() > p.term && (isForced(m) || m.GetLogTerm() > p.term)
 	if !over && g.bound() {
 		// The promise is about to end if the leader is missed, or if its own request has overtaken its release.
-		if m.Type == raftpb.MsgPreVote && (g.host.support.isMissed(p.node) || shard.ReplicaID(m.From) == p.leader) {
-			g.promise.preVote = new(*m)
+		if m.GetType() == raftpb.MsgPreVote && (g.host.support.isMissed(p.node) || shard.ReplicaID(m.GetFrom()) == p.leader) {
+			g.promise.preVote = m
 		}
 		return false
 	}
@@ -92,22 +92,22 @@ func (g *Group) mayAnswer(m *raftpb.Message) bool {
 // promiseTo is called after a message was stepped. A message of the leader renews the promise. epoch is
 // the one in which this node supported the sender's node when the message arrived; 0 if it did not.
 func (g *Group) promiseTo(m *raftpb.Message, node shard.NodeID, epoch uint64) {
-	switch m.Type {
+	switch m.GetType() {
 	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgSnap:
 	default:
 		return
 	}
 	st := g.raft.BasicStatus()
-	if st.RaftState != raft.StateFollower || st.Term != m.Term || st.Lead != m.From {
+	if st.RaftState != raft.StateFollower || st.Term != m.GetTerm() || st.Lead != m.GetFrom() {
 		return
 	}
 	g.standAt = 0
 	switch {
-	case g.promise.term == m.Term && epoch < g.promise.epoch:
+	case g.promise.term == m.GetTerm() && epoch < g.promise.epoch:
 		// The message has waited on a replaced connection. The leader counts on the newer epoch, so the promise stays.
 	case epoch != 0:
-		g.promise = promise{term: m.Term, leader: shard.ReplicaID(m.From), node: node, epoch: epoch}
-	case g.promise.term < m.Term:
+		g.promise = promise{term: m.GetTerm(), leader: shard.ReplicaID(m.GetFrom()), node: node, epoch: epoch}
+	case g.promise.term < m.GetTerm():
 		g.promise = promise{}
 	}
 }
@@ -116,7 +116,7 @@ func (g *Group) promiseTo(m *raftpb.Message, node shard.NodeID, epoch uint64) {
 // nothing to the receiver. It is determined on the group's turn, and not when the answer leaves after a
 // sync: in the meantime the replica may have voted for another.
 func (p *promise) promisedIn(m *raftpb.Message) uint64 {
-	if (m.Type == raftpb.MsgAppResp || m.Type == raftpb.MsgHeartbeatResp) && p.term == m.Term && uint64(p.leader) == m.To {
+	if (m.GetType() == raftpb.MsgAppResp || m.GetType() == raftpb.MsgHeartbeatResp) && p.term == m.GetTerm() && uint64(p.leader) == m.GetTo() {
 		return p.epoch
 	}
 	return 0
@@ -137,8 +137,8 @@ func (g *Group) campaign() error {
 // this may be the only replica that can win.
 func (g *Group) standAgainIfOutdated(refusal *raftpb.Message) {
 	st := g.raft.BasicStatus()
-	if refusal.Reject && refusal.Term > st.Term && st.RaftState == raft.StatePreCandidate && g.standAt == 0 {
-		g.standInTurn(shard.ReplicaID(refusal.From), standPause)
+	if refusal.GetReject() && refusal.GetTerm() > st.Term && st.RaftState == raft.StatePreCandidate && g.standAt == 0 {
+		g.standInTurn(shard.ReplicaID(refusal.GetFrom()), standPause)
 	}
 }
 

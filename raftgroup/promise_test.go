@@ -19,7 +19,7 @@ func promotedLearner(t testing.TB) error {
 	c.mustAgree(5)
 	change := l.machine(5).Applied().Index + 1
 	c.filter = func(_, to shard.NodeID, e *envelope) bool {
-		return to != 4 || e.msg.Type != raftpb.MsgApp || len(e.msg.Entries) == 0 && e.msg.Commit < change
+		return to != 4 || e.msg.GetType() != raftpb.MsgApp || len(e.msg.GetEntries()) == 0 && e.msg.GetCommit() < change
 	}
 	c.changeUntilApplied(5, shard.Change{Kind: shard.Promote, Replica: added}, shard.Change{Kind: shard.Demote, Replica: c.replicaOn(5, demoted.id)})
 	c.changeUntilApplied(5, shard.Change{Kind: shard.LeaveJoint})

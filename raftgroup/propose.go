@@ -1,6 +1,7 @@
 package raftgroup
 
 import (
+	"fmt"
 	"sync/atomic"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -63,8 +64,8 @@ type proposals struct {
 	waiting []*Proposal
 	pending []pendingEntry
 	unused  []*Proposal // empty; the memory of an applied entry's proposals, for the next entry
-	// lastChange is the position of the last membership change that this replica has proposed.
-	lastChange Position
+	// The positions of the last entry that this replica has proposed, and of the last membership change.
+	last, lastChange Position
 }
 
 // unusedProposalsMax bounds the capacity of proposals.unused, which a group keeps while it sleeps.
@@ -101,9 +102,10 @@ func (q *proposals) accept(proposals []*Proposal) {
 }
 
 // canPropose reports whether waiting operations may be proposed now. During a transfer of
-// leadership raft would drop them. They wait until the transfer has ended.
+// leadership raft would drop them. They wait until the transfer has ended. They also wait for the turn after an
+// election: see step.
 func (q *proposals) canPropose() bool {
-	if len(q.waiting) == 0 || q.g.transfer != nil {
+	if len(q.waiting) == 0 || q.g.transfer != nil || q.g.log.LastTerm() < q.waiting[0].Term {
 		return false
 	}
 	n := q.uncommitted()
@@ -138,7 +140,7 @@ func (q *proposals) propose(r *round) {
 		return
 	}
 	g := q.g
-	entries := r.proposed[:0]
+	var entries []*raftpb.Entry
 	first := len(q.pending)
 	for start := 0; start < len(q.waiting); {
 		size, n := 1, 0
@@ -154,7 +156,7 @@ func (q *proposals) propose(r *round) {
 		for _, p := range q.waiting[start : start+n] {
 			data = appendOperation(data, p)
 		}
-		entries = append(entries, raftpb.Entry{Data: g.compressEntry(&r.compressor, data)})
+		entries = append(entries, &raftpb.Entry{Data: g.compressEntry(&r.compressor, data)})
 		q.pending = append(q.pending, pendingEntry{proposedAt: g.clock, proposals: append(q.unused, q.waiting[start:start+n]...)})
 		q.unused = nil
 		start += n
@@ -164,8 +166,7 @@ func (q *proposals) propose(r *round) {
 	clear(q.waiting)
 	q.waiting = q.waiting[:0]
 
-	// raft copies the entries, and sets index and term in our slice too.
-	err := g.raft.Step(raftpb.Message{Type: raftpb.MsgProp, From: uint64(g.replica), Entries: entries})
+	position, err := q.step(entries)
 	if err != nil { // too much is uncommitted
 		for _, e := range q.pending[first:] {
 			for _, p := range e.proposals {
@@ -176,10 +177,36 @@ func (q *proposals) propose(r *round) {
 		q.pending = q.pending[:first]
 	}
 	for i := range q.pending[first:] {
-		q.pending[first+i].position = Position{Index: entries[i].Index, Term: entries[i].Term}
+		q.pending[first+i].position = Position{Index: position.Index + uint64(i), Term: position.Term}
 	}
-	clear(entries)
-	r.proposed = entries[:0]
+}
+
+// step proposes entries, and returns the position of the first. raft appends copies of them, and does not tell where.
+// But within its term a leader's log only grows, and only by the term's first entry and by proposals. So the position
+// is known once the log has that first entry, which the caller has made sure of.
+func (q *proposals) step(entries []*raftpb.Entry) (Position, error) {
+	g := q.g
+	m := newMessage(messageFields{kind: raftpb.MsgProp, from: uint64(g.replica)})
+	m.Entries = entries
+	if err := g.raft.Step(m); err != nil {
+		return Position{}, err
+	}
+	if term := g.log.LastTerm(); q.last.Term != term {
+		index, _ := g.log.LastIndex() // it never fails
+		q.last = Position{Index: index, Term: term}
+	}
+	first := Position{Index: q.last.Index + 1, Term: q.last.Term}
+	q.last.Index += uint64(len(entries))
+	return first, nil
+}
+
+// checkPositions is called with the entries of each Ready. If step were wrong, callers would get each other's results.
+func (q *proposals) checkPositions(entries []*raftpb.Entry) {
+	e := entries[len(entries)-1]
+	if term, leads := q.g.raft.leads(); leads && term == q.last.Term && e.GetIndex() != q.last.Index {
+		panic(fmt.Sprintf("raftgroup: shard %d has proposed entries up to %d, and raft has appended up to %d",
+			q.g.shard, q.last.Index, e.GetIndex()))
+	}
 }
 
 // dropCancelled drops waiting operations that were cancelled.

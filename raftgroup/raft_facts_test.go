@@ -5,9 +5,10 @@ import (
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 )
 
-// These tests pin facts about raft v3.6.0 that this package relies on. If an upgrade changes one
+// These tests pin facts about raft v3.7.0 that this package relies on. If an upgrade changes one
 // of them, a test must notice it, and not a lost write.
 
 func factNode(t *testing.T, id uint64, st *raft.MemoryStorage, applied uint64) *raft.RawNode {
@@ -24,11 +25,11 @@ func factNode(t *testing.T, id uint64, st *raft.MemoryStorage, applied uint64) *
 func factStorage(t *testing.T, term, commit uint64, voters ...uint64) *raft.MemoryStorage {
 	t.Helper()
 	st := raft.NewMemoryStorage()
-	if err := st.ApplySnapshot(raftpb.Snapshot{Metadata: raftpb.SnapshotMetadata{Index: 10, Term: 5,
-		ConfState: raftpb.ConfState{Voters: voters}}}); err != nil {
+	if err := st.ApplySnapshot(&raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: new(uint64(10)), Term: new(uint64(5)),
+		ConfState: &raftpb.ConfState{Voters: voters}}}); err != nil {
 		t.Fatal(err)
 	}
-	if err := st.SetHardState(raftpb.HardState{Term: term, Commit: commit}); err != nil {
+	if err := st.SetHardState(&raftpb.HardState{Term: &term, Commit: &commit}); err != nil {
 		t.Fatal(err)
 	}
 	return st
@@ -52,12 +53,12 @@ func lead(t *testing.T, rn *raft.RawNode, st *raft.MemoryStorage) {
 	}
 }
 
-func typesOf(ms []raftpb.Message) (now, responses map[raftpb.MessageType]int) {
+func typesOf(ms []*raftpb.Message) (now, responses map[raftpb.MessageType]int) {
 	now, responses = map[raftpb.MessageType]int{}, map[raftpb.MessageType]int{}
 	for _, m := range ms {
-		now[m.Type]++
+		now[m.GetType()]++
 		for _, r := range m.Responses {
-			responses[r.Type]++
+			responses[r.GetType()]++
 		}
 	}
 	return now, responses
@@ -68,15 +69,15 @@ func typesOf(ms []raftpb.Message) (now, responses map[raftpb.MessageType]int) {
 func TestFactUntickedReplicaRefusesVotes(t *testing.T) {
 	for _, ticked := range []bool{false, true} {
 		rn := factNode(t, 3, raft.NewMemoryStorage(), 0)
-		_ = rn.Step(raftpb.Message{Type: raftpb.MsgHeartbeat, From: 1, To: 3, Term: 5})
+		_ = rn.Step(plainMessage{Type: raftpb.MsgHeartbeat, From: 1, To: 3, Term: 5}.pb())
 		if ticked {
 			for range 20 {
 				rn.Tick()
 			}
 		}
-		_ = rn.Step(raftpb.Message{Type: raftpb.MsgVote, From: 2, To: 3, Term: 6, Index: 20, LogTerm: 5})
-		if st := rn.BasicStatus(); (st.Vote == 2) != ticked {
-			t.Errorf("ticked %v: vote %d in term %d", ticked, st.Vote, st.Term)
+		_ = rn.Step(plainMessage{Type: raftpb.MsgVote, From: 2, To: 3, Term: 6, Index: 20, LogTerm: 5}.pb())
+		if st := rn.BasicStatus(); (st.GetVote() == 2) != ticked {
+			t.Errorf("ticked %v: vote %d in term %d", ticked, st.GetVote(), st.GetTerm())
 		}
 	}
 }
@@ -89,7 +90,7 @@ func TestFactUninitializedReplicaDoesNotCampaign(t *testing.T) {
 	}
 	_ = rn.Campaign()
 	if st := rn.BasicStatus(); st.RaftState != raft.StateFollower || rn.HasReady() {
-		t.Errorf("state %v in term %d", st.RaftState, st.Term)
+		t.Errorf("state %v in term %d", st.RaftState, st.GetTerm())
 	}
 }
 
@@ -98,17 +99,17 @@ func TestFactUninitializedReplicaDoesNotCampaign(t *testing.T) {
 // leader.
 func TestFactFollowerForwardsReadIndex(t *testing.T) {
 	rn := factNode(t, 3, factStorage(t, 5, 10, 1, 2, 3), 10)
-	_ = rn.Step(raftpb.Message{Type: raftpb.MsgHeartbeat, From: 1, To: 3, Term: 6, Commit: 10})
+	_ = rn.Step(plainMessage{Type: raftpb.MsgHeartbeat, From: 1, To: 3, Term: 6, Commit: 10}.pb())
 	rn.ReadIndex([]byte("ctx"))
 	if now, _ := typesOf(rn.Ready().Messages); now[raftpb.MsgReadIndex] != 1 {
 		t.Errorf("messages %v", now)
 	}
-	_ = rn.Step(raftpb.Message{Type: raftpb.MsgReadIndexResp, From: 1, To: 3, Term: 6, Index: 10,
-		Entries: []raftpb.Entry{{Data: []byte("ctx")}}})
+	_ = rn.Step(plainMessage{Type: raftpb.MsgReadIndexResp, From: 1, To: 3, Term: 6, Index: 10,
+		Entries: []*raftpb.Entry{plainEntry{Data: []byte("ctx")}.pb()}}.pb())
 	if rs := rn.Ready().ReadStates; len(rs) != 1 {
 		t.Errorf("read states %v", rs)
 	}
-	if err := rn.Step(raftpb.Message{Type: raftpb.MsgProp, From: 3, Entries: []raftpb.Entry{{Data: []byte("x")}}}); err != raft.ErrProposalDropped {
+	if err := rn.Step(plainMessage{Type: raftpb.MsgProp, From: 3, Entries: []*raftpb.Entry{plainEntry{Data: []byte("x")}.pb()}}.pb()); err != raft.ErrProposalDropped {
 		t.Errorf("a follower's proposal: %v", err)
 	}
 	if mayTravel(raftpb.MsgReadIndex) || mayTravel(raftpb.MsgReadIndexResp) || mayTravel(raftpb.MsgProp) {
@@ -120,7 +121,7 @@ func TestFactFollowerForwardsReadIndex(t *testing.T) {
 // acknowledged. So reads wait for an applied entry of the current term.
 func TestFactLoneVoterReadIndexIsOld(t *testing.T) {
 	st := factStorage(t, 6, 10, 1)
-	_ = st.Append([]raftpb.Entry{{Index: 11, Term: 6}, {Index: 12, Term: 6, Data: []byte("acknowledged")}})
+	_ = st.Append([]*raftpb.Entry{plainEntry{Index: 11, Term: 6}.pb(), plainEntry{Index: 12, Term: 6, Data: []byte("acknowledged")}.pb()})
 	rn := factNode(t, 1, st, 10)
 	lead(t, rn, st)
 	rn.ReadIndex([]byte("r"))
@@ -129,20 +130,22 @@ func TestFactLoneVoterReadIndexIsOld(t *testing.T) {
 	}
 }
 
-// raft turns a refused conf change into an empty normal entry, in the caller's own slice. It sets
-// index and term there too.
+// raft puts an empty normal entry in the place of a refused conf change, in the caller's own slice. It appends that.
 func TestFactRefusedConfChangeShowsInSlice(t *testing.T) {
 	st := factStorage(t, 5, 10, 1)
 	rn := factNode(t, 1, st, 10)
 	lead(t, rn, st)
-	cc := raftpb.ConfChangeV2{Changes: []raftpb.ConfChangeSingle{{Type: raftpb.ConfChangeAddLearnerNode, NodeID: 2}}}
-	data, _ := cc.Marshal()
+	cc := &raftpb.ConfChangeV2{Changes: []*raftpb.ConfChangeSingle{{Type: raftpb.ConfChangeAddLearnerNode.Enum(), NodeId: new(uint64(2))}}}
+	data, _ := proto.Marshal(cc)
 	for i, want := range []raftpb.EntryType{raftpb.EntryConfChangeV2, raftpb.EntryNormal} {
-		entries := []raftpb.Entry{{Type: raftpb.EntryConfChangeV2, Data: data}}
-		err := rn.Step(raftpb.Message{Type: raftpb.MsgProp, From: 1, Entries: entries})
+		entries := []*raftpb.Entry{plainEntry{Type: raftpb.EntryConfChangeV2, Data: data}.pb()}
+		err := rn.Step(plainMessage{Type: raftpb.MsgProp, From: 1, Entries: entries}.pb())
 		// The second one is refused, because the first is not applied.
-		if e := entries[0]; err != nil || e.Type != want || e.Index != uint64(12+i) || e.Term != 6 {
-			t.Errorf("entry %+v, error %v", e, err)
+		if e := entries[0]; err != nil || e.GetType() != want {
+			t.Errorf("entry %v, error %v", e, err)
+		}
+		if appended := rn.Ready().Entries; appended[len(appended)-1].GetIndex() != uint64(12+i) {
+			t.Errorf("appended %v", appended)
 		}
 	}
 }
@@ -150,12 +153,12 @@ func TestFactRefusedConfChangeShowsInSlice(t *testing.T) {
 // An empty conf change leaves the joint configuration, with or without a context. So a change
 // that the machine refuses is not passed to ApplyConfChange at all.
 func TestFactEmptyConfChangeLeavesJoint(t *testing.T) {
-	cc := raftpb.ConfChangeV2{Context: []byte("refused")}
+	cc := &raftpb.ConfChangeV2{Context: []byte("refused")}
 	if !cc.LeaveJoint() {
 		t.Error("an empty conf change with a context does not leave")
 	}
-	one := raftpb.ConfChangeV2{Transition: raftpb.ConfChangeTransitionJointExplicit,
-		Changes: []raftpb.ConfChangeSingle{{Type: raftpb.ConfChangeAddNode, NodeID: 2}}}
+	one := &raftpb.ConfChangeV2{Transition: raftpb.ConfChangeTransitionJointExplicit.Enum(),
+		Changes: []*raftpb.ConfChangeSingle{{Type: raftpb.ConfChangeAddNode.Enum(), NodeId: new(uint64(2))}}}
 	if auto, joint := one.EnterJoint(); auto || !joint {
 		t.Errorf("one explicit change: joint %v, leaves by itself %v", joint, auto)
 	}
@@ -165,27 +168,27 @@ func TestFactEmptyConfChangeLeavesJoint(t *testing.T) {
 // Heartbeat responses leave at once.
 func TestFactWhatWaitsForSync(t *testing.T) {
 	rn := factNode(t, 3, factStorage(t, 5, 10, 1, 2, 3), 10)
-	step := func(m raftpb.Message) (now, responses map[raftpb.MessageType]int) {
-		m.To = 3
+	step := func(m *raftpb.Message) (now, responses map[raftpb.MessageType]int) {
+		m.To = new(uint64(3))
 		_ = rn.Step(m)
 		return typesOf(rn.Ready().Messages)
 	}
-	now, later := step(raftpb.Message{Type: raftpb.MsgVote, From: 2, Term: 6, Index: 10, LogTerm: 5})
+	now, later := step(plainMessage{Type: raftpb.MsgVote, From: 2, Term: 6, Index: 10, LogTerm: 5}.pb())
 	if now[raftpb.MsgVoteResp] != 0 || later[raftpb.MsgVoteResp] != 1 {
 		t.Errorf("vote: now %v, after the sync %v", now, later)
 	}
 	// A repeated request is answered again, although there is nothing to write.
-	_ = rn.Step(raftpb.Message{Type: raftpb.MsgVote, From: 2, To: 3, Term: 6, Index: 10, LogTerm: 5})
+	_ = rn.Step(plainMessage{Type: raftpb.MsgVote, From: 2, To: 3, Term: 6, Index: 10, LogTerm: 5}.pb())
 	rd := rn.Ready()
 	if now, later = typesOf(rd.Messages); later[raftpb.MsgVoteResp] != 1 || !raft.IsEmptyHardState(rd.HardState) {
 		t.Errorf("repeated vote: now %v, after the sync %v, hard state %v", now, later, rd.HardState)
 	}
-	now, later = step(raftpb.Message{Type: raftpb.MsgApp, From: 2, Term: 6, Index: 10, LogTerm: 5,
-		Entries: []raftpb.Entry{{Index: 11, Term: 6}}})
+	now, later = step(plainMessage{Type: raftpb.MsgApp, From: 2, Term: 6, Index: 10, LogTerm: 5,
+		Entries: []*raftpb.Entry{plainEntry{Index: 11, Term: 6}.pb()}}.pb())
 	if now[raftpb.MsgAppResp] != 0 || later[raftpb.MsgAppResp] != 1 || later[raftpb.MsgStorageAppendResp] != 1 {
 		t.Errorf("append: now %v, after the sync %v", now, later)
 	}
-	now, _ = step(raftpb.Message{Type: raftpb.MsgHeartbeat, From: 2, Term: 6})
+	now, _ = step(plainMessage{Type: raftpb.MsgHeartbeat, From: 2, Term: 6}.pb())
 	if now[raftpb.MsgHeartbeatResp] != 1 {
 		t.Errorf("heartbeat: now %v", now)
 	}
@@ -195,8 +198,8 @@ func TestFactWhatWaitsForSync(t *testing.T) {
 func TestFactAppliesOnlyStableEntries(t *testing.T) {
 	st := factStorage(t, 5, 10, 1, 2, 3)
 	rn := factNode(t, 3, st, 10)
-	entries := []raftpb.Entry{{Index: 11, Term: 6, Data: []byte("x")}}
-	_ = rn.Step(raftpb.Message{Type: raftpb.MsgApp, From: 1, To: 3, Term: 6, Index: 10, LogTerm: 5, Commit: 11, Entries: entries})
+	entries := []*raftpb.Entry{plainEntry{Index: 11, Term: 6, Data: []byte("x")}.pb()}
+	_ = rn.Step(plainMessage{Type: raftpb.MsgApp, From: 1, To: 3, Term: 6, Index: 10, LogTerm: 5, Commit: 11, Entries: entries}.pb())
 	rd := rn.Ready()
 	if len(rd.CommittedEntries) != 0 {
 		t.Errorf("%d committed entries before they are stable", len(rd.CommittedEntries))
@@ -204,7 +207,7 @@ func TestFactAppliesOnlyStableEntries(t *testing.T) {
 	_ = st.Append(entries)
 	for _, m := range rd.Messages {
 		for _, r := range m.Responses {
-			if r.Type == raftpb.MsgStorageAppendResp {
+			if r.GetType() == raftpb.MsgStorageAppendResp {
 				_ = rn.Step(r)
 			}
 		}
@@ -221,7 +224,7 @@ func TestFactLeaderAppendsLeaveAtOnce(t *testing.T) {
 	lead(t, rn, st)
 	for range 5 {
 		for _, m := range rn.Ready().Messages {
-			if m.Type == raftpb.MsgStorageAppend {
+			if m.GetType() == raftpb.MsgStorageAppend {
 				_ = st.Append(m.Entries)
 			}
 			for _, r := range m.Responses {
@@ -229,10 +232,10 @@ func TestFactLeaderAppendsLeaveAtOnce(t *testing.T) {
 			}
 		}
 	}
-	rn.ApplyConfChange(raftpb.ConfChangeV2{Changes: []raftpb.ConfChangeSingle{{Type: raftpb.ConfChangeAddNode, NodeID: 2}}})
-	_ = rn.Step(raftpb.Message{Type: raftpb.MsgAppResp, From: 2, To: 1, Term: 6, Index: 11})
+	rn.ApplyConfChange(&raftpb.ConfChangeV2{Changes: []*raftpb.ConfChangeSingle{{Type: raftpb.ConfChangeAddNode.Enum(), NodeId: new(uint64(2))}}})
+	_ = rn.Step(plainMessage{Type: raftpb.MsgAppResp, From: 2, To: 1, Term: 6, Index: 11}.pb())
 	_ = rn.Ready()
-	_ = rn.Step(raftpb.Message{Type: raftpb.MsgProp, From: 1, Entries: []raftpb.Entry{{Data: []byte("x")}}})
+	_ = rn.Step(plainMessage{Type: raftpb.MsgProp, From: 1, Entries: []*raftpb.Entry{plainEntry{Data: []byte("x")}.pb()}}.pb())
 	now, later := typesOf(rn.Ready().Messages)
 	if now[raftpb.MsgApp] != 1 || later[raftpb.MsgAppResp] != 1 {
 		t.Errorf("now %v, after the sync %v", now, later)
@@ -244,10 +247,10 @@ func TestFactResetForgetsReads(t *testing.T) {
 	st := factStorage(t, 5, 10, 1)
 	rn := factNode(t, 1, st, 10)
 	lead(t, rn, st)
-	rn.ApplyConfChange(raftpb.ConfChangeV2{Changes: []raftpb.ConfChangeSingle{{Type: raftpb.ConfChangeAddNode, NodeID: 2}}})
+	rn.ApplyConfChange(&raftpb.ConfChangeV2{Changes: []*raftpb.ConfChangeSingle{{Type: raftpb.ConfChangeAddNode.Enum(), NodeId: new(uint64(2))}}})
 	_ = rn.Ready()
 	rn.ReadIndex([]byte("r"))
-	_ = rn.Step(raftpb.Message{Type: raftpb.MsgHeartbeat, From: 2, To: 1, Term: 9})
+	_ = rn.Step(plainMessage{Type: raftpb.MsgHeartbeat, From: 2, To: 1, Term: 9}.pb())
 	for rn.HasReady() {
 		if rd := rn.Ready(); len(rd.ReadStates) > 0 {
 			t.Errorf("read states %v", rd.ReadStates)

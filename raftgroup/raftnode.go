@@ -8,22 +8,44 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage"
 )
 
 // raftNode is a group's RawNode and what the group knows of it. A split that writes the
 // state of an uninitialized replica replaces the RawNode (Group.loadSplitState).
 type raftNode struct {
 	*raft.RawNode
-	broken    error            // raft has panicked (broken.go)
-	instance  uint64           // number of the RawNode; responses to an earlier one are dropped
-	hardState raftpb.HardState // term and vote as last staged
-	commit    uint64           // commit index at the last Ready
+	broken    error             // raft has panicked (broken.go)
+	instance  uint64            // number of the RawNode; responses to an earlier one are dropped
+	hardState storage.HardState // term and vote as last staged
+	commit    uint64            // commit index at the last Ready
 	// probing is false while this replica leads and knows the logs of all its followers.
 	probing bool
 	// preCandidate is whether this replica asked for pre-votes at the last tick.
 	preCandidate bool
 	// term is read by other goroutines. It is stored before any message of that term leaves.
 	term atomic.Uint64
+}
+
+// raftStatus is raft.BasicStatus without pointers.
+type raftStatus struct {
+	storage.HardState
+	raft.SoftState
+	ID, Applied, LeadTransferee uint64
+}
+
+// BasicStatus allocates nothing, which that of the RawNode does unless its result stays in a small function.
+func (n *raftNode) BasicStatus() raftStatus {
+	st := n.RawNode.BasicStatus()
+	return raftStatus{storage.HardState{Term: *st.Term, Vote: *st.Vote, Commit: *st.Commit}, st.SoftState,
+		st.ID, st.Applied, st.LeadTransferee}
+}
+
+// applied tells raft that committed entries, which it has handed out, need no more work.
+func (n *raftNode) applied(entries []*raftpb.Entry) {
+	m := newMessage(messageFields{kind: raftpb.MsgStorageApplyResp, from: raft.LocalApplyThread})
+	m.Entries = entries
+	_ = n.Step(m)
 }
 
 // leads returns the current term, and reports whether this replica leads in it.

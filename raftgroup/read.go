@@ -44,8 +44,8 @@ func (g *Group) Confirm(r ReadRequest) error {
 //
 // A deposed leader's ReadIndex must not be confirmed by its successor. So a ReadIndex is
 // requested only while this replica leads and has applied an entry of its term. Neither
-// MsgReadIndex nor its response is accepted from the network. And no context is ever used
-// twice, by any replica or incarnation of a node.
+// MsgReadIndex nor its response is accepted from the network. And raft gets no answer to a heartbeat with a context
+// that is not its own (sleep_round.go).
 type reads struct {
 	g         *Group
 	waiting   []ReadRequest
@@ -53,12 +53,12 @@ type reads struct {
 	doubted   bool         // a roll call has failed, so the waiting reads need a ReadIndex
 	inFlight  *readBatch
 	confirmed []readBatch // wait until their index is applied
-	counter   uint64      // of contexts
+	counter   uint64      // of ReadIndex requests
 }
 
 // readBatch is the reads that share one confirmation.
 type readBatch struct {
-	context     []byte
+	context     []byte // names the request in raft's answer, and does not leave the node
 	term        uint64
 	requestedAt uint64 // the group's clock
 	index       uint64
@@ -89,20 +89,13 @@ func (q *reads) requestIndex() {
 	if q.inFlight != nil || len(q.waiting) == 0 || g.applied.Term != term {
 		return
 	}
-	b := &readBatch{context: q.newContext(), term: term, requestedAt: g.clock, reads: q.waiting}
+	q.counter++
+	b := &readBatch{context: binary.AppendUvarint(nil, q.counter), term: term, requestedAt: g.clock, reads: q.waiting}
 	q.waiting, q.doubted = nil, false
 	q.inFlight = b
 	g.host.stats.readIndexes.Add(1)
 	g.wakeUp() // a ReadIndex that was lost is found by ticks
 	g.raft.ReadIndex(b.context)
-}
-
-// newContext returns a context that no replica and no incarnation of a node has used before.
-func (q *reads) newContext() []byte {
-	q.counter++
-	b := binary.BigEndian.AppendUint64(make([]byte, 0, 24), uint64(q.g.replica))
-	b = binary.BigEndian.AppendUint64(b, q.g.host.cfg.Incarnation)
-	return binary.BigEndian.AppendUint64(b, q.counter)
 }
 
 // any reports whether reads are under way that need ticks or entries.

@@ -45,7 +45,7 @@ func readDuringApply(t testing.TB, trust rollcall.Trust) error {
 	c.trust = trust
 	l, follower, other := c.startShard()
 	last := l.machine(5).Applied().Index + 4
-	c.filter = func(_, to shard.NodeID, e *envelope) bool { return to != l.id || e.msg.Type != raftpb.MsgAppResp }
+	c.filter = func(_, to shard.NodeID, e *envelope) bool { return to != l.id || e.msg.GetType() != raftpb.MsgAppResp }
 	large := strings.Repeat("v", committedBytesMax)
 	for _, op := range []string{"version", "a=" + large, "b=" + large, "version"} {
 		l.propose(5, op)

@@ -3,11 +3,11 @@ package raftgroup
 import (
 	"slices"
 
-	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage"
 )
 
 // takeReady takes one Ready, if there is one: it sends the messages that may leave at once,
@@ -26,13 +26,12 @@ func (g *Group) takeReady(r *round) {
 	advanced := commit > g.raft.commit
 	g.raft.commit = commit
 	if last := len(rd.Messages) - 1; len(rd.CommittedEntries) > 0 { // the last message has them
-		g.addCommitted(&rd.Messages[last])
+		g.addCommitted(rd.CommittedEntries)
 		rd.Messages = rd.Messages[:last]
 	}
 	canWait := advanced && !g.committed.urgent
-	for i := range rd.Messages {
-		m := &rd.Messages[i]
-		switch m.Type {
+	for i, m := range rd.Messages {
+		switch m.GetType() {
 		case raftpb.MsgStorageAppend:
 			if g.stageAppend(r, m); g.stopped != nil {
 				return
@@ -48,8 +47,8 @@ func (g *Group) takeReady(r *round) {
 			g.noteLeading(m)
 			// A leader's appends leave before its own sync. What must follow a sync is not here
 			// but among the responses of MsgStorageAppend.
-			if !g.send(m, g.promise.promisedIn(m)) && m.Type == raftpb.MsgApp {
-				g.raft.ReportUnreachable(m.To)
+			if !g.send(m, g.promise.promisedIn(m)) && m.GetType() == raftpb.MsgApp {
+				g.raft.ReportUnreachable(m.GetTo())
 			}
 		}
 	}
@@ -62,12 +61,12 @@ func (g *Group) takeReady(r *round) {
 // index, and a later message of the same Ready carries that too. An empty append changes
 // nothing of what raft assumes about the follower, so the later one starts at the same index.
 // Leaving m out saves a busy group a second message and its answer per entry and follower.
-func superseded(m *raftpb.Message, later []raftpb.Message) bool {
-	if m.Type != raftpb.MsgApp || len(m.Entries) > 0 {
+func superseded(m *raftpb.Message, later []*raftpb.Message) bool {
+	if m.GetType() != raftpb.MsgApp || len(m.Entries) > 0 {
 		return false
 	}
 	for i := range later {
-		if l := &later[i]; l.Type == raftpb.MsgApp && l.To == m.To && l.Term == m.Term && l.Index == m.Index && l.Commit >= m.Commit {
+		if l := later[i]; l.GetType() == raftpb.MsgApp && l.GetTo() == m.GetTo() && l.GetTerm() == m.GetTerm() && l.GetIndex() == m.GetIndex() && l.GetCommit() >= m.GetCommit() {
 			return true
 		}
 	}
@@ -86,10 +85,10 @@ func superseded(m *raftpb.Message, later []raftpb.Message) bool {
 // And so must one without a new commit index. By its refusal raft learns that an earlier append
 // was lost, and the next proposals may be waiting for that very append.
 func (g *Group) commitCanWait(m *raftpb.Message) bool {
-	if m.Type != raftpb.MsgApp || len(m.Entries) > 0 {
+	if m.GetType() != raftpb.MsgApp || len(m.Entries) > 0 {
 		return false
 	}
-	pr := g.raft.progress(shard.ReplicaID(m.To))
+	pr := g.raft.progress(shard.ReplicaID(m.GetTo()))
 	return pr.State == tracker.StateReplicate && !pr.MsgAppFlowPaused
 }
 
@@ -106,8 +105,9 @@ func (g *Group) stageAppend(r *round, m *raftpb.Message) {
 		if g.incomingSnapshot.parked() {
 			panic("raftgroup: entries appended together with a large snapshot")
 		}
+		g.proposals.checkPositions(m.Entries)
 		g.appendEntries(r, m.Entries)
-		if slices.ContainsFunc(m.Entries, func(e raftpb.Entry) bool { return e.Type == raftpb.EntryConfChangeV2 }) {
+		if slices.ContainsFunc(m.Entries, func(e *raftpb.Entry) bool { return e.GetType() == raftpb.EntryConfChangeV2 }) {
 			// The leader that proposed this change had applied the one before it, and the message
 			// says that the earlier one is committed. That must be durable too. A replica that
 			// has both after a crash, and does not know that the first is committed, would
@@ -123,7 +123,7 @@ func (g *Group) stageAppend(r *round, m *raftpb.Message) {
 		g.commitAwaited() // the reader may have been faster than the entry
 	}
 	for i := range m.Responses {
-		g.tellCommitted(&m.Responses[i])
+		g.tellCommitted(m.Responses[i])
 	}
 	if len(m.Responses) > 0 && !g.incomingSnapshot.parked() {
 		r.waiters = append(r.waiters, syncWaiter{group: g, instance: g.raft.instance, responses: m.Responses, promise: g.promise})
@@ -137,9 +137,9 @@ func (g *Group) stageAppend(r *round, m *raftpb.Message) {
 // index, or from the next leader. So the saved commit index exceeds the applied one only where
 // a membership change is appended (stageAppend). In particular it never refers to a snapshot
 // that is not installed yet.
-func (g *Group) changedHardState(m *raftpb.Message) (hs raftpb.HardState, changed bool) {
-	hs = raftpb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit}
-	if raft.IsEmptyHardState(hs) || hs.Term == g.raft.hardState.Term && hs.Vote == g.raft.hardState.Vote {
+func (g *Group) changedHardState(m *raftpb.Message) (hs storage.HardState, changed bool) {
+	hs = storage.HardState{Term: m.GetTerm(), Vote: m.GetVote(), Commit: m.GetCommit()}
+	if hs == (storage.HardState{}) || hs.Term == g.raft.hardState.Term && hs.Vote == g.raft.hardState.Vote {
 		return hs, false
 	}
 	hs.Commit = g.applied.Index
@@ -166,9 +166,9 @@ func (g *Group) markUnsynced(r *round) {
 // send passes m to the transport, and reports whether it was accepted. promised is the epoch of the
 // promise that goes with m, or 0. Only responses may be sent outside the group's turn.
 func (g *Group) send(m *raftpb.Message, promised uint64) bool {
-	node := g.replicas.nodeOf(shard.ReplicaID(m.To))
+	node := g.replicas.nodeOf(shard.ReplicaID(m.GetTo()))
 	var startKey []byte
-	if m.Type == raftpb.MsgApp {
+	if m.GetType() == raftpb.MsgApp {
 		startKey = g.probeKey()
 	}
 	if node == 0 || g.withholds(m) || !g.host.sendMessage(node, g.shard, startKey, m, promised) {

@@ -5,6 +5,7 @@ import (
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/kiloraft/kiloraft/shard"
@@ -12,31 +13,32 @@ import (
 
 // Only an append that carries nothing of its own is left out.
 func TestSupersededAppends(t *testing.T) {
-	empty := raftpb.Message{Type: raftpb.MsgApp, To: 2, Term: 5, Index: 10, LogTerm: 5, Commit: 10}
-	with := empty
-	with.Entries = []raftpb.Entry{{Index: 11, Term: 5}}
-	change := func(m raftpb.Message, change func(*raftpb.Message)) raftpb.Message {
-		change(&m)
+	empty := plainMessage{Type: raftpb.MsgApp, To: 2, Term: 5, Index: 10, LogTerm: 5, Commit: 10}.pb()
+	with := proto.CloneOf(empty)
+	with.Entries = []*raftpb.Entry{plainEntry{Index: 11, Term: 5}.pb()}
+	change := func(m *raftpb.Message, change func(*raftpb.Message)) *raftpb.Message {
+		m = proto.CloneOf(m)
+		change(m)
 		return m
 	}
 	for name, c := range map[string]struct {
-		m     raftpb.Message
-		later []raftpb.Message
+		m     *raftpb.Message
+		later []*raftpb.Message
 		want  bool
 	}{
-		"the next has entries":        {empty, []raftpb.Message{with}, true},
-		"the next is empty too":       {empty, []raftpb.Message{empty}, true},
-		"another one is in between":   {empty, []raftpb.Message{change(with, func(m *raftpb.Message) { m.To = 3 }), with}, true},
+		"the next has entries":        {empty, []*raftpb.Message{with}, true},
+		"the next is empty too":       {empty, []*raftpb.Message{empty}, true},
+		"another one is in between":   {empty, []*raftpb.Message{change(with, func(m *raftpb.Message) { m.To = new(uint64(3)) }), with}, true},
 		"nothing follows":             {empty, nil, false},
-		"it has entries itself":       {with, []raftpb.Message{with}, false},
-		"the next is for another":     {empty, []raftpb.Message{change(with, func(m *raftpb.Message) { m.To = 3 })}, false},
-		"the next begins elsewhere":   {empty, []raftpb.Message{change(with, func(m *raftpb.Message) { m.Index = 9 })}, false},
-		"the next knows of less":      {empty, []raftpb.Message{change(with, func(m *raftpb.Message) { m.Commit = 9 })}, false},
-		"the next is not an append":   {empty, []raftpb.Message{change(empty, func(m *raftpb.Message) { m.Type = raftpb.MsgHeartbeat })}, false},
-		"it is a heartbeat":           {change(empty, func(m *raftpb.Message) { m.Type = raftpb.MsgHeartbeat }), []raftpb.Message{with}, false},
-		"the next is of a later term": {empty, []raftpb.Message{change(with, func(m *raftpb.Message) { m.Term = 6 })}, false},
+		"it has entries itself":       {with, []*raftpb.Message{with}, false},
+		"the next is for another":     {empty, []*raftpb.Message{change(with, func(m *raftpb.Message) { m.To = new(uint64(3)) })}, false},
+		"the next begins elsewhere":   {empty, []*raftpb.Message{change(with, func(m *raftpb.Message) { m.Index = new(uint64(9)) })}, false},
+		"the next knows of less":      {empty, []*raftpb.Message{change(with, func(m *raftpb.Message) { m.Commit = new(uint64(9)) })}, false},
+		"the next is not an append":   {empty, []*raftpb.Message{change(empty, func(m *raftpb.Message) { m.Type = raftpb.MsgHeartbeat.Enum() })}, false},
+		"it is a heartbeat":           {change(empty, func(m *raftpb.Message) { m.Type = raftpb.MsgHeartbeat.Enum() }), []*raftpb.Message{with}, false},
+		"the next is of a later term": {empty, []*raftpb.Message{change(with, func(m *raftpb.Message) { m.Term = new(uint64(6)) })}, false},
 	} {
-		if got := superseded(&c.m, c.later); got != c.want {
+		if got := superseded(c.m, c.later); got != c.want {
 			t.Errorf("%s: %v", name, got)
 		}
 	}
@@ -69,7 +71,7 @@ func TestCommitWaitsForTheNextEntry(t *testing.T) {
 	f := c.node(l.id%3 + 1)
 	empty := 0
 	c.onSend = func(from *testNode, e *envelope) {
-		if from == l && e.msg.Type == raftpb.MsgApp && len(e.msg.Entries) == 0 {
+		if from == l && e.msg.GetType() == raftpb.MsgApp && len(e.msg.GetEntries()) == 0 {
 			empty++
 		}
 	}
@@ -95,7 +97,7 @@ func TestLostAppendIsRepeated(t *testing.T) {
 	c, l := newAgreedCluster(t, 44, 3)
 	lost := 0
 	c.filter = func(from, _ shard.NodeID, e *envelope) bool {
-		if from == l.id && len(e.msg.Entries) > 0 && lost < 2 {
+		if from == l.id && len(e.msg.GetEntries()) > 0 && lost < 2 {
 			lost++
 			return false
 		}
@@ -112,16 +114,16 @@ func TestLostAppendIsRepeated(t *testing.T) {
 func TestProbesAreAlwaysSent(t *testing.T) {
 	_, l := newAgreedCluster(t, 43, 3)
 	g := l.group(5)
-	m := raftpb.Message{Type: raftpb.MsgApp, To: uint64(l.id%3 + 1), Term: l.machine(5).leadership.Term}
-	if !g.commitCanWait(&m) {
+	m := plainMessage{Type: raftpb.MsgApp, To: uint64(l.id%3 + 1), Term: l.machine(5).leadership.Term}.pb()
+	if !g.commitCanWait(m) {
 		t.Error("a follower that replicates")
 	}
-	g.raft.ReportUnreachable(m.To)
-	if g.commitCanWait(&m) {
+	g.raft.ReportUnreachable(m.GetTo())
+	if g.commitCanWait(m) {
 		t.Error("a follower that is probed")
 	}
-	m.Type = raftpb.MsgHeartbeat
-	if g.commitCanWait(&m) {
+	m.Type = raftpb.MsgHeartbeat.Enum()
+	if g.commitCanWait(m) {
 		t.Error("a heartbeat")
 	}
 }
@@ -133,7 +135,7 @@ func TestAppendsToThrottledFollowersAreSent(t *testing.T) {
 	f := c.node(l.id%3 + 1)
 	lost := 0
 	c.filter = func(from, to shard.NodeID, e *envelope) bool {
-		if from != l.id || to != f.id || e.msg.Type != raftpb.MsgApp {
+		if from != l.id || to != f.id || e.msg.GetType() != raftpb.MsgApp {
 			return true
 		}
 		lost++
@@ -142,17 +144,17 @@ func TestAppendsToThrottledFollowersAreSent(t *testing.T) {
 	for lost < inflightMessagesMax {
 		c.put(5, "k=w")
 	}
-	m := raftpb.Message{Type: raftpb.MsgApp, To: uint64(f.group(5).Replica()), Term: l.machine(5).leadership.Term}
+	m := plainMessage{Type: raftpb.MsgApp, To: uint64(f.group(5).Replica()), Term: l.machine(5).leadership.Term}.pb()
 	throttled := func() (paused bool) {
 		l.group(5).raft.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) {
-			paused = paused || id == m.To && pr.State == tracker.StateReplicate && pr.MsgAppFlowPaused
+			paused = paused || id == m.GetTo() && pr.State == tracker.StateReplicate && pr.MsgAppFlowPaused
 		})
 		return paused
 	}
 	for !throttled() {
 		c.put(5, "k=w")
 	}
-	if l.group(5).commitCanWait(&m) {
+	if l.group(5).commitCanWait(m) {
 		t.Error("no next entry goes there")
 	}
 }

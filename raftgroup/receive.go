@@ -14,10 +14,8 @@ import (
 // shard.ErrMalformed, the messages before the malformed one were accepted.
 func (h *Host) Receive(node shard.NodeID, frame []byte) error {
 	epoch := h.support.epochOf(node)
-	var messages messageReader
 	for len(frame) > 0 {
-		var e envelope
-		rest, err := messages.next(frame, &e)
+		e, rest, err := nextMessage(frame)
 		if err != nil {
 			return err
 		}
@@ -25,7 +23,7 @@ func (h *Host) Receive(node shard.NodeID, frame []byte) error {
 		switch {
 		case !e.isRaft():
 			h.receiveOther(node, &e)
-		case e.msg.Type == raftpb.MsgSnap:
+		case e.msg.GetType() == raftpb.MsgSnap:
 			return fmt.Errorf("%w: a snapshot's message arrived without the snapshot", shard.ErrMalformed)
 		case !h.receiveMessage(node, epoch, &e):
 			h.stats.messagesDropped.Add(1)
@@ -58,7 +56,7 @@ func (h *Host) receiveOther(node shard.NodeID, e *envelope) {
 		h.cfg.OnDatagram(node, e.datagram)
 	case found && e.released != 0:
 		// In order with the messages of raft: the former leader may ask for votes in the same frame.
-		g.pushMessage(incomingMessage{node: node, released: e.released, msg: raftpb.Message{From: uint64(e.from)}})
+		g.pushMessage(incomingMessage{node: node, released: e.released, msg: &raftpb.Message{From: new(uint64(e.from))}})
 	case e.released != 0: // nothing was promised
 	case found && e.inquiry:
 		g.removal.notifyIfRemoved(e.from, node)
@@ -94,7 +92,7 @@ func (h *Host) receiver(node shard.NodeID, e *envelope) *Group {
 	}
 	g, found := h.Group(e.shard)
 	if !found {
-		if !createsReplica(e.msg.Type) || !h.mayCreateUninitialized() {
+		if !createsReplica(e.msg.GetType()) || !h.mayCreateUninitialized() {
 			return nil
 		}
 		var err error

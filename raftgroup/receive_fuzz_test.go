@@ -13,7 +13,7 @@ import (
 func FuzzReceive(f *testing.F) {
 	for _, m := range sampleMessages() {
 		for _, id := range []shard.ID{5, 6} {
-			f.Add(uint8(2), appendMessage(nil, id, nil, &m, 0, messageBytes(id, nil, &m, 0)))
+			f.Add(uint8(2), appendMessage(nil, id, nil, m, 0, messageBytes(id, nil, m, 0)))
 		}
 	}
 	f.Add(uint8(3), appendRemovalNotice(nil, 5, 1, 9))

@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage"
 )
 
 // recoverAlone makes the replica of shard 5 on a stopped node the shard's only voter.
@@ -47,7 +48,7 @@ func TestRecoveredReplica(t *testing.T) {
 					return true
 				}
 				first := !appended
-				appended = appended || e.msg.Type == raftpb.MsgApp && len(e.msg.Entries) > 0
+				appended = appended || e.msg.GetType() == raftpb.MsgApp && len(e.msg.GetEntries()) > 0
 				return first
 			}
 			if kind == "write" {
@@ -118,8 +119,8 @@ func TestSingleNodeAppliesCommittedSplit(t *testing.T) {
 	}
 	op := splitOp(&state.Descriptor, "m", 9)
 	b := n.engine.NewBatch()
-	log.Append(b, []raftpb.Entry{{Term: 2, Index: 11, Data: appendOperation([]byte{entryFormat}, &Proposal{Body: []byte(op)})}})
-	log.SetHardState(b, raftpb.HardState{Term: 2, Commit: 11})
+	log.Append(b, []*raftpb.Entry{plainEntry{Term: 2, Index: 11, Data: appendOperation([]byte{entryFormat}, &Proposal{Body: []byte(op)})}.pb()})
+	log.SetHardState(b, storage.HardState{Term: 2, Commit: 11})
 	n.commitSync(b)
 	n.start()
 	c.until("both sides are there", func() bool {

@@ -58,7 +58,7 @@ func briefLeader(t testing.TB) error {
 		return old.group(5).promise.leader == g.replica && other.group(5).promise.leader == g.replica
 	})
 	c.deafen(l)
-	l.deliver(old.id, 5, raftpb.Message{Type: raftpb.MsgHeartbeatResp, From: uint64(old.group(5).replica), To: uint64(g.replica), Term: g.Term() + 1})
+	l.deliver(old.id, 5, plainMessage{Type: raftpb.MsgHeartbeatResp, From: uint64(old.group(5).replica), To: uint64(g.replica), Term: g.Term() + 1}.pb())
 	c.until("it does not lead any more", func() bool { _, leads := g.raft.leads(); return !leads })
 	if l.host.ticks.Load() != tick+1 {
 		t.Error("it has led for longer than a tick")
@@ -85,7 +85,7 @@ func TestReleasedFollowerAnswersVoteRequest(t *testing.T) {
 		g := follower.group(5)
 		votes := 0
 		c.onSend = func(from *testNode, e *envelope) {
-			if from == follower && e.msg.Type == raftpb.MsgPreVoteResp && !e.msg.Reject {
+			if from == follower && e.msg.GetType() == raftpb.MsgPreVoteResp && !e.msg.GetReject() {
 				votes++
 			}
 		}
@@ -98,10 +98,10 @@ func TestReleasedFollowerAnswersVoteRequest(t *testing.T) {
 			}
 		}
 		at, former := l.machine(5).Applied(), l.group(5).replica
-		m := raftpb.Message{Type: raftpb.MsgPreVote, From: uint64(former), To: uint64(g.replica), Term: at.Term + 1,
-			Index: at.Index, LogTerm: at.Term}
+		m := plainMessage{Type: raftpb.MsgPreVote, From: uint64(former), To: uint64(g.replica), Term: at.Term + 1,
+			Index: at.Index, LogTerm: at.Term}.pb()
 		release := appendRelease(nil, 5, former, at.Term)
-		request := appendMessage(nil, 5, nil, &m, 0, messageBytes(5, nil, &m, 0))
+		request := appendMessage(nil, 5, nil, m, 0, messageBytes(5, nil, m, 0))
 		if overtakes {
 			receive(request, 0)
 			receive(release, 1)
@@ -118,12 +118,12 @@ func TestLeaderForOneTurn(t *testing.T) {
 	old, l, voter := c.startShard()
 	c.until("its node is supported", func() bool { return voter.host.support.epochOf(l.id) != 0 })
 	g, from, elected := l.group(5), voter.group(5).replica, l.group(5).Term()+1
-	c.filter = func(_, to shard.NodeID, e *envelope) bool { return to != l.id || e.msg.Type != raftpb.MsgVoteResp }
+	c.filter = func(_, to shard.NodeID, e *envelope) bool { return to != l.id || e.msg.GetType() != raftpb.MsgVoteResp }
 	old.group(5).TransferLeader(g.replica, func(error) {})
 	c.until("both have voted", func() bool { return g.Term() == elected && voter.group(5).Term() == elected })
 	c.runFor(10 * time.Millisecond)
-	l.deliver(voter.id, 5, raftpb.Message{Type: raftpb.MsgVoteResp, From: uint64(from), To: uint64(g.replica), Term: elected})
-	l.deliver(old.id, 5, raftpb.Message{Type: raftpb.MsgHeartbeatResp, From: uint64(old.group(5).replica), To: uint64(g.replica), Term: elected + 1})
+	l.deliver(voter.id, 5, plainMessage{Type: raftpb.MsgVoteResp, From: uint64(from), To: uint64(g.replica), Term: elected}.pb())
+	l.deliver(old.id, 5, plainMessage{Type: raftpb.MsgHeartbeatResp, From: uint64(old.group(5).replica), To: uint64(g.replica), Term: elected + 1}.pb())
 	old.crash()
 	c.until("the follower has promised", func() bool { return voter.group(5).promise.term == elected })
 	if g.Term() != elected+1 {
@@ -142,7 +142,7 @@ func TestSleepingLeaderIsDeposed(t *testing.T) {
 	l, other, _ := c.startShard()
 	c.until("all sleep", c.allSleep)
 	g := l.group(5)
-	l.deliver(other.id, 5, raftpb.Message{Type: raftpb.MsgHeartbeatResp, From: uint64(other.group(5).replica), To: uint64(g.replica), Term: g.Term() + 1})
+	l.deliver(other.id, 5, plainMessage{Type: raftpb.MsgHeartbeatResp, From: uint64(other.group(5).replica), To: uint64(g.replica), Term: g.Term() + 1}.pb())
 	c.until("it is deposed", func() bool { return c.leader(5) == nil })
 	if !c.within(5*time.Second, func() bool { return c.leader(5) != nil }) {
 		t.Error("all three voters live, and have no leader after 5 s")
@@ -160,11 +160,11 @@ func TestReleaseFollowsTheLastHeartbeats(t *testing.T) {
 		c.runFor(ticks * l.host.cfg.Tick)
 		term, released := l.group(5).Term(), false
 		c.onSend = func(from *testNode, e *envelope) {
-			if released = released || from == l && e.released == term; released && from == l && e.msg.Type == raftpb.MsgHeartbeat && e.msg.Term == term {
+			if released = released || from == l && e.released == term; released && from == l && e.msg.GetType() == raftpb.MsgHeartbeat && e.msg.GetTerm() == term {
 				t.Errorf("a transfer after %d ticks: a heartbeat leaves after the release", ticks)
 			}
 		}
-		c.filter = func(_, _ shard.NodeID, e *envelope) bool { return e.msg.Type != raftpb.MsgTimeoutNow }
+		c.filter = func(_, _ shard.NodeID, e *envelope) bool { return e.msg.GetType() != raftpb.MsgTimeoutNow }
 		l.group(5).TransferLeader(target.group(5).replica, func(error) {})
 		c.until("the followers are released", func() bool { return released })
 		c.waitLeader(5)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -100,9 +101,9 @@ func (n *testNode) free(id shard.ID) bool { return len(n.holds(id)) == 0 }
 func (n *testNode) sync() { n.commitSync(n.engine.NewBatch()) }
 
 // deliver passes a message to a node as if another one had sent it.
-func (n *testNode) deliver(from shard.NodeID, id shard.ID, m raftpb.Message) {
+func (n *testNode) deliver(from shard.NodeID, id shard.ID, m *raftpb.Message) {
 	n.c.t.Helper()
-	if err := n.host.Receive(from, appendMessage(nil, id, nil, &m, 0, messageBytes(id, nil, &m, 0))); err != nil {
+	if err := n.host.Receive(from, appendMessage(nil, id, nil, m, 0, messageBytes(id, nil, m, 0))); err != nil {
 		n.c.t.Fatal(err)
 	}
 }
@@ -174,7 +175,7 @@ func zombieReplicaVotes(t testing.TB) error {
 	}
 	for round := range 2 {
 		for _, typ := range []raftpb.MessageType{raftpb.MsgVote, raftpb.MsgPreVote, raftpb.MsgApp, raftpb.MsgHeartbeat} {
-			from.deliver(1, 5, raftpb.Message{Type: typ, From: uint64(old)%3 + 1, To: uint64(old), Term: 40, Index: 1000, LogTerm: 39})
+			from.deliver(1, 5, plainMessage{Type: typ, From: uint64(old)%3 + 1, To: uint64(old), Term: 40, Index: 1000, LogTerm: 39}.pb())
 		}
 		c.runFor(time.Second)
 		if held := from.holds(5); len(held) > 0 || votes > 0 {
@@ -296,7 +297,7 @@ func TestReaddSameNodeDelayedMessages(t *testing.T) {
 		c.bootstrap(5, 1, 2, 3)
 		var delayed []func()
 		c.onSend = func(n *testNode, e *envelope) {
-			if len(delayed) < 3000 && e.shard == 5 && e.isRaft() && e.msg.Type != raftpb.MsgSnap {
+			if len(delayed) < 3000 && e.shard == 5 && e.isRaft() && e.msg.GetType() != raftpb.MsgSnap {
 				from, m, to := n.id, e.msg, shard.NodeID(e.to) // replica i is on node i
 				if to <= 3 {
 					delayed = append(delayed, func() {
@@ -344,7 +345,7 @@ func TestReaddSameNodeDelayedMessages(t *testing.T) {
 		c.mustAgree(5)
 		l := c.waitLeader(5)
 		term := l.group(5).Term()
-		l.deliver(from.id, 5, raftpb.Message{Type: raftpb.MsgHeartbeat, From: uint64(old), To: uint64(l.group(5).replica), Term: term + 50})
+		l.deliver(from.id, 5, plainMessage{Type: raftpb.MsgHeartbeat, From: uint64(old), To: uint64(l.group(5).replica), Term: term + 50}.pb())
 		c.runFor(100 * time.Millisecond)
 		if got := l.group(5).Term(); got != term {
 			t.Errorf("a message of a removed replica moved the term from %d to %d", term, got)
@@ -432,15 +433,15 @@ func TestReplicaAppliesItsOwnRemoval(t *testing.T) {
 	change := shard.MembershipChange{Shard: 5, Epoch: d.Epoch, Changes: []shard.Change{{Kind: shard.RemoveLearner, Replica: old}}}
 	cc := confChange(&change)
 	cc.Context = shard.AppendMembershipChange(nil, &change)
-	data, err := cc.Marshal()
+	data, err := proto.Marshal(cc)
 	if err != nil {
 		t.Fatal(err)
 	}
 	c.mustAgree(5)
 	c.isolate(from.id)
 	term := l.machine(5).leadership.Term
-	from.deliver(l.id, 5, raftpb.Message{Type: raftpb.MsgApp, From: uint64(c.replicaOn(5, l.id)), To: uint64(old), Term: term, LogTerm: term,
-		Index: index, Commit: index + 1, Entries: []raftpb.Entry{{Type: raftpb.EntryConfChangeV2, Term: term, Index: index + 1, Data: data}}})
+	from.deliver(l.id, 5, plainMessage{Type: raftpb.MsgApp, From: uint64(c.replicaOn(5, l.id)), To: uint64(old), Term: term, LogTerm: term,
+		Index: index, Commit: index + 1, Entries: []*raftpb.Entry{plainEntry{Type: raftpb.EntryConfChangeV2, Term: term, Index: index + 1, Data: data}.pb()}}.pb())
 	c.until("it is gone", func() bool { return from.free(5) })
 	if !g.removal.erased.Load() {
 		t.Error("another group is gone")
@@ -622,7 +623,7 @@ func TestMessageToAnEarlierReplicaIsAnswered(t *testing.T) {
 		}
 	}
 	n.start()
-	n.deliver(2, 5, raftpb.Message{Type: raftpb.MsgPreVote, From: 3, To: 1, Term: 9, Index: 90, LogTerm: 8})
+	n.deliver(2, 5, plainMessage{Type: raftpb.MsgPreVote, From: 3, To: 1, Term: 9, Index: 90, LogTerm: 8}.pb())
 	if fmt.Sprint(notified) != "[3 8]" {
 		t.Errorf("notified %v", notified)
 	}
@@ -675,7 +676,7 @@ func TestNoticesAreBounded(t *testing.T) {
 		}
 	}
 	for range 100 {
-		n.deliver(2, 5, raftpb.Message{Type: raftpb.MsgHeartbeat, From: 4, To: 1, Term: 90})
+		n.deliver(2, 5, plainMessage{Type: raftpb.MsgHeartbeat, From: 4, To: 1, Term: 90}.pb())
 		if err := n.host.Receive(2, appendRemovalInquiry(nil, 5, 4)); err != nil {
 			t.Fatal(err)
 		}

@@ -177,8 +177,8 @@ func (g *Group) isActive(id shard.ReplicaID) bool {
 }
 
 // confState returns the raft configuration that the members' roles describe.
-func confState(members []Member) raftpb.ConfState {
-	var cs raftpb.ConfState
+func confState(members []Member) *raftpb.ConfState {
+	cs := &raftpb.ConfState{}
 	joint := (&shard.Descriptor{Replicas: members}).IsJoint()
 	for _, m := range members {
 		id := uint64(m.ID)

@@ -121,12 +121,12 @@ func TestResigningEndsACampaign(t *testing.T) {
 	var resigned shard.NodeID
 	c.filter = func(from, to shard.NodeID, e *envelope) bool {
 		for _, n := range []*testNode{a, b} {
-			if resigned == 0 && to == n.id && e.msg.Type == raftpb.MsgPreVoteResp && !e.msg.Reject {
+			if resigned == 0 && to == n.id && e.msg.GetType() == raftpb.MsgPreVoteResp && !e.msg.GetReject() {
 				resigned, n.host.support.resignation.left = to, resignFor
 				n.host.support.resigned.Store(true)
 			}
 		}
-		if from == resigned && e.msg.Type == raftpb.MsgVote {
+		if from == resigned && e.msg.GetType() == raftpb.MsgVote {
 			t.Error("the node that has resigned asks for votes")
 		}
 		return from != l.id && to != l.id

@@ -194,7 +194,7 @@ func TestLateMessageKeepsTheNewerPromise(t *testing.T) {
 	l, a, _ := c.startSettled()
 	g := a.group(5)
 	p := g.promise
-	heartbeat := raftpb.Message{Type: raftpb.MsgHeartbeat, From: uint64(p.leader), To: uint64(g.replica), Term: p.term}
+	heartbeat := plainMessage{Type: raftpb.MsgHeartbeat, From: uint64(p.leader), To: uint64(g.replica), Term: p.term}.pb()
 	g.pushMessage(incomingMessage{node: l.id, epoch: p.epoch - 1, msg: heartbeat})
 	c.runFor(time.Millisecond)
 	if !g.bound() {

@@ -1,8 +1,6 @@
 package raftgroup
 
 import (
-	"go.etcd.io/raft/v3/raftpb"
-
 	"github.com/kiloraft/kiloraft/storage"
 	"github.com/kiloraft/kiloraft/storage/entrycompression"
 )
@@ -60,12 +58,11 @@ type round struct {
 
 	// All slices are reused by the worker's next round.
 
-	appends  *storage.Batch // nil until something is staged
-	writers  []*Group       // groups that have staged a term, a vote or entries
-	waiters  []syncWaiter   // responses that may have to wait for a sync
-	applies  []applyWork
-	applied  []appliedProposal
-	proposed []raftpb.Entry // scratch memory of proposals.propose
+	appends *storage.Batch // nil until something is staged
+	writers []*Group       // groups that have staged a term, a vote or entries
+	waiters []syncWaiter   // responses that may have to wait for a sync
+	applies []applyWork
+	applied []appliedProposal
 
 	compressor entrycompression.Compressor
 }

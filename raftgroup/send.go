@@ -15,7 +15,7 @@ import (
 type messageEncoder struct {
 	shard    shard.ID
 	startKey []byte
-	msg      raftpb.Message // a copy, so that the sender's may be on its stack
+	msg      *raftpb.Message
 	promised uint64
 	size     int
 	encode   func(frame []byte) []byte
@@ -28,7 +28,7 @@ var messageEncoders = sync.Pool{New: func() any {
 }}
 
 func (e *messageEncoder) appendTo(frame []byte) []byte {
-	return appendMessage(frame, e.shard, e.startKey, &e.msg, e.promised, e.size)
+	return appendMessage(frame, e.shard, e.startKey, e.msg, e.promised, e.size)
 }
 
 // sendMessage passes m to the transport, which encodes it during the call. It is safe for
@@ -38,9 +38,9 @@ func (h *Host) sendMessage(node shard.NodeID, id shard.ID, startKey []byte, m *r
 		return false
 	}
 	e := messageEncoders.Get().(*messageEncoder)
-	e.shard, e.startKey, e.msg, e.promised, e.size = id, startKey, *m, promised, messageBytes(id, startKey, m, promised)
+	e.shard, e.startKey, e.msg, e.promised, e.size = id, startKey, m, promised, messageBytes(id, startKey, m, promised)
 	ok := h.transport.Send(node, e.size+lengthBytesMax, e.encode)
-	e.startKey, e.msg = nil, raftpb.Message{}
+	e.startKey, e.msg = nil, nil
 	messageEncoders.Put(e)
 	return ok
 }

@@ -27,7 +27,7 @@ func TestSettledLeaderNeedsNoTurn(t *testing.T) {
 	if c.runFor(10 * time.Millisecond); during || !g.IsSettled(g.Term()) {
 		t.Errorf("settled during a turn: %t; after it: %t", during, g.IsSettled(g.Term()))
 	}
-	c.filter = func(_, _ shard.NodeID, e *envelope) bool { return e.msg.Type != raftpb.MsgTimeoutNow }
+	c.filter = func(_, _ shard.NodeID, e *envelope) bool { return e.msg.GetType() != raftpb.MsgTimeoutNow }
 	g.TransferLeader(follower.group(5).replica, func(error) {})
 	if c.runFor(50 * time.Millisecond); g.IsSettled(g.Term()) {
 		t.Error("settled after the order to take over")
@@ -39,7 +39,7 @@ func unappliedEntry(t testing.TB) error {
 	c := newCluster(t, 6, 3)
 	l, _, _ := c.startShard()
 	g := l.group(5)
-	c.filter = func(_, _ shard.NodeID, e *envelope) bool { return e.msg.Type != raftpb.MsgAppResp }
+	c.filter = func(_, _ shard.NodeID, e *envelope) bool { return e.msg.GetType() != raftpb.MsgAppResp }
 	if err := g.Propose(&Proposal{Term: g.Term(), Body: []byte("k=w"), Done: func(Result, error) {}}); err != nil {
 		t.Fatal(err)
 	}

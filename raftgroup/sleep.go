@@ -51,10 +51,10 @@ type sleepState struct {
 	idleSince uint64      // the group's clock at the last work
 	sleptAt   uint64      // the group's clock, which stands still in sleep; 0: it has never slept
 
-	// A leader's last heartbeats: sent when everything was applied. nil if there were none since the
-	// last work.
-	round   []byte // the context of the heartbeats
+	// A leader's last heartbeats: sent when everything was applied (sleep_round.go).
+	round   []byte // their context; nil if there were none since the last work
 	roundAt uint64 // the group's clock
+	rounds  uint64 // so far
 
 	mayShrink bool // in this turn it has fallen asleep, or got messages
 
@@ -110,28 +110,9 @@ func (g *Group) sleepIfIdle() {
 	case !g.isQuiet():
 		s.round = nil
 	case s.round == nil || g.clock-s.roundAt > uint64(g.host.cfg.ElectionTicks):
-		s.round, s.roundAt = g.reads.newContext(), g.clock
 		g.sendRound()
 		g.sleepIfRoundComplete()
 	}
-}
-
-// sendRound sends the last heartbeats before sleep. A steady leader makes them itself: a ReadIndex takes two calls of
-// Ready, and with many shards most entries are followed by a sleep.
-func (g *Group) sendRound() {
-	if !g.steadiness.steady.Load() {
-		g.raft.ReadIndex(g.sleep.round) // sends heartbeats at once, and a lone voter none
-		return
-	}
-	st := g.raft.BasicStatus()
-	m := raftpb.Message{Type: raftpb.MsgHeartbeat, From: st.ID, Term: st.Term, Context: g.sleep.round}
-	g.tellHeld(&m)
-	g.raft.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) {
-		if id != st.ID && g.raft.broken == nil {
-			m.To, m.Commit = id, min(pr.Match, st.Commit)
-			g.send(&m, 0)
-		}
-	})
 }
 
 // mayRest reports whether no election depends on this replica's ticks. A replica that sleeps and may not rest any
@@ -167,28 +148,6 @@ func (g *Group) isQuiet() bool {
 		}
 	})
 	return quiet
-}
-
-// heardRound notes a member's answer to the last heartbeats before sleep.
-func (g *Group) heardRound(r *knownReplica, m *raftpb.Message, epoch uint64) {
-	if s := &g.sleep; s.round != nil && m.Type == raftpb.MsgHeartbeatResp && string(m.Context) == string(s.round) {
-		r.answeredRound, r.answeredEpoch = s.roundAt, epoch
-		g.sleepIfRoundComplete()
-	}
-}
-
-// sleepIfRoundComplete lets this leader sleep if every member has answered.
-func (g *Group) sleepIfRoundComplete() {
-	for i := range g.replicas.all {
-		r := &g.replicas.all[i]
-		epoch, supported := g.host.support.supportedBy(r.node)
-		if r.id != g.replica && r.role != 0 && supported && (r.answeredRound != g.sleep.roundAt || r.answeredEpoch != epoch) {
-			return
-		}
-	}
-	if !g.hasWork() && g.isQuiet() {
-		g.fallAsleep()
-	}
 }
 
 // sleepers knows which groups of a host are awake, and wakes the others. While it has nothing to do the host has

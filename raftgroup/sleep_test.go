@@ -19,7 +19,7 @@ func (c *cluster) allSleep() bool {
 
 // tellsCommit reports whether a message of a leader says that the log is committed up to an index.
 func (e *envelope) tellsCommit(index uint64) bool {
-	return (e.msg.Type == raftpb.MsgApp || e.msg.Type == raftpb.MsgHeartbeat) && e.msg.Commit >= index
+	return (e.msg.GetType() == raftpb.MsgApp || e.msg.GetType() == raftpb.MsgHeartbeat) && e.msg.GetCommit() >= index
 }
 
 // silentPromise stops a leader's followers from learning that its last entry is committed. If it slept now, they
@@ -169,7 +169,7 @@ func TestElectedBeforeItsTurn(t *testing.T) {
 	c.leadBy(l)
 	c.awaitPromises(l, first, second)
 	c.filter = func(from, to shard.NodeID, e *envelope) bool {
-		return from != l.id || to != first.id || e.msg.Type != raftpb.MsgApp
+		return from != l.id || to != first.id || e.msg.GetType() != raftpb.MsgApp
 	}
 	c.put(5, "k=w")
 	l.crash()

@@ -9,13 +9,14 @@ import (
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kiloraft/kiloraft/shard"
 )
 
 // snapshotNow returns the message and the chunks of a snapshot that a shard's leader would send
 // now.
-func (n *testNode) snapshotNow(id shard.ID, to shard.ReplicaID, term uint64) (m raftpb.Message, chunks [][]byte) {
+func (n *testNode) snapshotNow(id shard.ID, to shard.ReplicaID, term uint64) (m *raftpb.Message, chunks [][]byte) {
 	n.c.t.Helper()
 	view := n.engine.NewSnapshot()
 	defer view.Close()
@@ -38,12 +39,12 @@ func (n *testNode) snapshotNow(id shard.ID, to shard.ReplicaID, term uint64) (m 
 }
 
 // receive sends a snapshot to a node, and returns how it was received.
-func (n *testNode) receive(from shard.NodeID, id shard.ID, m raftpb.Message, chunks [][]byte) error {
+func (n *testNode) receive(from shard.NodeID, id shard.ID, m *raftpb.Message, chunks [][]byte) error {
 	size := 0
 	for _, chunk := range chunks {
 		size += len(chunk)
 	}
-	sink, err := n.host.ReceiveSnapshot(from, appendMessage(nil, id, nil, &m, 0, messageBytes(id, nil, &m, 0)), size > 256<<10)
+	sink, err := n.host.ReceiveSnapshot(from, appendMessage(nil, id, nil, m, 0, messageBytes(id, nil, m, 0)), size > 256<<10)
 	if err != nil {
 		return err
 	}
@@ -104,22 +105,21 @@ func TestSnapshotStaleConfState(t *testing.T) {
 	term := l.machine(5).leadership.Term
 	next := c.descriptor(5).NextReplica
 	before, chunks := l.snapshotNow(5, next, term) // lists replicas 1 to 3
-	c.filter = func(_, to shard.NodeID, e *envelope) bool { return to != 4 || e.msg.Type != raftpb.MsgSnap }
+	c.filter = func(_, to shard.NodeID, e *envelope) bool { return to != 4 || e.msg.GetType() != raftpb.MsgSnap }
 	c.changeUntilApplied(5, shard.Change{Kind: shard.AddLearner, Replica: next, Node: 4})
 	to := c.node(4)
 	c.until("the learner is made", func() bool { _, ok := to.host.Group(5); return ok })
 	after, chunksAfter := l.snapshotNow(5, next, term)
-	announced := func(m raftpb.Message, cs raftpb.ConfState) raftpb.Message {
-		s := *m.Snapshot
-		s.Metadata.ConfState = cs
-		m.Snapshot = &s
+	announced := func(m *raftpb.Message, cs *raftpb.ConfState) *raftpb.Message {
+		m = proto.CloneOf(m)
+		m.Snapshot.Metadata.ConfState = cs
 		return m
 	}
-	promoted := after.Snapshot.Metadata.ConfState
+	promoted := proto.CloneOf(after.Snapshot.Metadata.ConfState)
 	promoted.Voters, promoted.Learners = append([]uint64{uint64(next)}, promoted.Voters...), nil
 	for _, s := range []struct {
 		name   string
-		m      raftpb.Message
+		m      *raftpb.Message
 		chunks [][]byte
 	}{
 		{"which does not list the receiver", before, chunks},
@@ -190,14 +190,14 @@ func TestSnapshotTornOrOlderAfterNewer(t *testing.T) {
 	c.until("it is installed", func() bool { return far.machine(5).installs == 1 && !far.machine(5).installing })
 	at := far.machine(5).Applied()
 	hash := far.machine(5).hash()
-	older.Term = term
+	older.Term = new(term)
 	c.until("it is known how far it is", func() bool { return far.group(5).Status().Applied >= at.Index })
 	for range 3 {
 		// The sender learns from raft's answer how far the replica is.
 		answered := uint64(0)
 		c.onSend = func(from *testNode, e *envelope) {
-			if from == far && e.msg.Type == raftpb.MsgAppResp && !e.msg.Reject {
-				answered = e.msg.Index
+			if from == far && e.msg.GetType() == raftpb.MsgAppResp && !e.msg.GetReject() {
+				answered = e.msg.GetIndex()
 			}
 		}
 		if err := far.receive(l.id, 5, older, olderChunks); !errors.Is(err, shard.ErrDropped) || !strings.Contains(err.Error(), "has applied") {

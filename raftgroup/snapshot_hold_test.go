@@ -93,12 +93,12 @@ func TestSlowReceiverKeepsTheLogWhileItAdvances(t *testing.T) {
 	held := w.beingSent(5)
 	w.until("it has landed", func() bool { return held.deliveredAt > 0 })
 	for range 3 {
-		w.filter = func(_, to shard.NodeID, e *envelope) bool { return to != w.far.id || e.msg.Type != raftpb.MsgApp }
+		w.filter = func(_, to shard.NodeID, e *envelope) bool { return to != w.far.id || e.msg.GetType() != raftpb.MsgApp }
 		w.writeFor(3*time.Second, steadyRate)
 		w.runFor(catchUpHoldsTicks * 100 * time.Millisecond / 2)
 		match := w.group.raft.progress(held.replica).Match
 		w.filter = func(_, to shard.NodeID, e *envelope) bool { // one message is not enough
-			return to != w.far.id || len(e.msg.Entries) == 0 || e.msg.Index <= match
+			return to != w.far.id || len(e.msg.GetEntries()) == 0 || e.msg.GetIndex() <= match
 		}
 		w.until("it advances", func() bool { return w.group.raft.progress(held.replica).Match > match })
 	}

@@ -36,8 +36,8 @@ func (s *incomingSnapshot) parked() bool { return s.installing != nil }
 // stageInstall installs a small snapshot, or parks the group for a large one.
 func (s *incomingSnapshot) stageInstall(r *round, m *raftpb.Message) {
 	g, accepted := s.g, s.offered
-	if accepted == nil || m.Snapshot.Metadata.Index != accepted.state.Applied {
-		panic(fmt.Sprintf("raftgroup: shard %d installs a snapshot at %d that was not received", g.shard, m.Snapshot.Metadata.Index))
+	if accepted == nil || m.Snapshot.Metadata.GetIndex() != accepted.state.Applied {
+		panic(fmt.Sprintf("raftgroup: shard %d installs a snapshot at %d that was not received", g.shard, m.Snapshot.Metadata.GetIndex()))
 	}
 	s.offered, s.installing = nil, accepted
 	g.dropCommitted()

@@ -77,9 +77,9 @@ func TestReceivedSnapshotsAreBounded(t *testing.T) {
 	var sinks []SnapshotSink
 	receive := func(id shard.ID, large bool) error {
 		term := c.waitLeader(id).machine(id).leadership.Term
-		m := raftpb.Message{Type: raftpb.MsgSnap, From: 1, To: 2, Term: term, Snapshot: &raftpb.Snapshot{Metadata: raftpb.SnapshotMetadata{
-			Index: 11, Term: term, ConfState: raftpb.ConfState{Voters: []uint64{1}, Learners: []uint64{2}}}}}
-		sink, err := c.node(2).host.ReceiveSnapshot(1, appendMessage(nil, id, nil, &m, 0, messageBytes(id, nil, &m, 0)), large)
+		m := plainMessage{Type: raftpb.MsgSnap, From: 1, To: 2, Term: term, Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
+			Index: new(uint64(11)), Term: new(term), ConfState: &raftpb.ConfState{Voters: []uint64{1}, Learners: []uint64{2}}}}}.pb()
+		sink, err := c.node(2).host.ReceiveSnapshot(1, appendMessage(nil, id, nil, m, 0, messageBytes(id, nil, m, 0)), large)
 		if err == nil {
 			sinks = append(sinks, sink)
 		}
@@ -117,7 +117,7 @@ func TestSnapshotLargerThanAnnounced(t *testing.T) {
 	c, far := newLaggingCluster(t, 132, 10<<10)
 	l := c.waitLeader(5)
 	m, chunks := l.snapshotNow(5, shard.ReplicaID(far.id), l.machine(5).leadership.Term)
-	sink, err := far.host.ReceiveSnapshot(l.id, appendMessage(nil, 5, nil, &m, 0, messageBytes(5, nil, &m, 0)), false)
+	sink, err := far.host.ReceiveSnapshot(l.id, appendMessage(nil, 5, nil, m, 0, messageBytes(5, nil, m, 0)), false)
 	for i := 0; err == nil && i < len(chunks); i++ {
 		err = sink.Add(chunks[i])
 	}

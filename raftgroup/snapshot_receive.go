@@ -29,14 +29,14 @@ type incomingSnapshot struct {
 // receivedSnapshot is a snapshot all of whose chunks are here.
 type receivedSnapshot struct {
 	node  shard.NodeID // the sender
-	msg   raftpb.Message
+	msg   *raftpb.Message
 	large bool
 	data  *storage.Import
 	state storage.ReplicaState
 	// releaseSpan gives back what Config.ReserveSpan has reserved; nil if nothing is.
 	releaseSpan func()
 
-	responses []raftpb.Message  // of the MsgStorageAppend that installs it
+	responses []*raftpb.Message // of the MsgStorageAppend that installs it
 	oldSpan   shard.Span        // covered by the replica before
 	absorbed  *shard.Descriptor // of the replica that the installation absorbs; nil if none
 }
@@ -49,7 +49,7 @@ func (h *Host) ReceiveSnapshot(node shard.NodeID, header []byte, large bool) (Sn
 	if err != nil {
 		return nil, err
 	}
-	if len(rest) > 0 || !e.isRaft() || e.msg.Type != raftpb.MsgSnap {
+	if len(rest) > 0 || !e.isRaft() || e.msg.GetType() != raftpb.MsgSnap {
 		return nil, fmt.Errorf("%w: the header of a snapshot is not one MsgSnap", shard.ErrMalformed)
 	}
 	g := h.receiver(node, &e)
@@ -73,7 +73,7 @@ func (h *Host) ReceiveSnapshot(node shard.NodeID, header []byte, large bool) (Sn
 	var room uint64
 	if large {
 		room = h.engine.SnapshotRoom()
-		if err := g.incomingSnapshot.space.check(e.msg.RejectHint, room, h.env.Now()); err != nil {
+		if err := g.incomingSnapshot.space.check(e.msg.GetRejectHint(), room, h.env.Now()); err != nil {
 			g.incomingSnapshot.release(large)
 			return nil, err
 		}
@@ -91,14 +91,14 @@ func (h *Host) ReceiveSnapshot(node shard.NodeID, header []byte, large bool) (Sn
 // place raft gets an append without entries at the snapshot's position. raft's answer tells the
 // sender how far this replica is. Without it the sender would send the same snapshot again.
 func (g *Group) refuseOlderSnapshot(node shard.NodeID, e *envelope) error {
-	md := &e.msg.Snapshot.Metadata
+	md := e.msg.Snapshot.Metadata
 	applied := g.Status().Applied
-	if md.Index > applied {
+	if md.GetIndex() > applied {
 		return nil
 	}
-	g.pushMessage(incomingMessage{node: node, msg: raftpb.Message{Type: raftpb.MsgApp, From: e.msg.From, To: e.msg.To, Term: e.msg.Term,
-		Index: md.Index, LogTerm: md.Term}})
-	return fmt.Errorf("the snapshot is at index %d, and replica %d of shard %d has applied %d: %w", md.Index, e.to, e.shard, applied, shard.ErrDropped)
+	g.pushMessage(incomingMessage{node: node, msg: newMessage(messageFields{kind: raftpb.MsgApp, from: uint64(e.from),
+		to: uint64(e.to), term: e.msg.GetTerm(), index: md.GetIndex(), logTerm: md.GetTerm()})})
+	return fmt.Errorf("the snapshot is at index %d, and replica %d of shard %d has applied %d: %w", md.GetIndex(), e.to, e.shard, applied, shard.ErrDropped)
 }
 
 // reserve takes one of the host's places for snapshots, and the group's. It fails with
@@ -156,7 +156,7 @@ func (k *snapshotSink) Add(chunk []byte) error {
 		return err
 	}
 	h.diskFullUntil.Store(int64(h.env.Now() + diskFullPause))
-	k.g.incomingSnapshot.space.failed(k.snapshot.msg.RejectHint, k.room, h.env.Now())
+	k.g.incomingSnapshot.space.failed(k.snapshot.msg.GetRejectHint(), k.room, h.env.Now())
 	h.log.Error("cannot write a snapshot to disk; rejecting it", "shard", uint64(k.g.shard), "error", err)
 	return fmt.Errorf("the disk of node %d: %w: %w", h.cfg.Node, err, shard.ErrBusy)
 }
@@ -207,23 +207,23 @@ func (k *snapshotSink) Abort(error) {
 // check compares the snapshot's state with the message that announced it. raft takes index, term
 // and configuration from the message.
 func (s *receivedSnapshot) check(id shard.ID, state storage.ReplicaState) error {
-	md := &s.msg.Snapshot.Metadata
-	if state.Descriptor.ID != id || state.Applied != md.Index || state.AppliedTerm != md.Term {
+	md := s.msg.Snapshot.Metadata
+	if state.Descriptor.ID != id || state.Applied != md.GetIndex() || state.AppliedTerm != md.GetTerm() {
 		return fmt.Errorf("%w: a snapshot of shard %d at (%d, %d) was announced as shard %d at (%d, %d)", shard.ErrMalformed,
-			state.Descriptor.ID, state.Applied, state.AppliedTerm, id, md.Index, md.Term)
+			state.Descriptor.ID, state.Applied, state.AppliedTerm, id, md.GetIndex(), md.GetTerm())
 	}
 	if err := md.ConfState.Equivalent(confState(state.Descriptor.Replicas)); err != nil {
 		return fmt.Errorf("%w: the snapshot's configuration is not its descriptor's: %w", shard.ErrMalformed, err)
 	}
-	if _, ok := state.Descriptor.Replica(shard.ReplicaID(s.msg.To)); !ok {
-		return fmt.Errorf("%w: the snapshot's configuration does not list its receiver %d", shard.ErrMalformed, s.msg.To)
+	if _, ok := state.Descriptor.Replica(shard.ReplicaID(s.msg.GetTo())); !ok {
+		return fmt.Errorf("%w: the snapshot's configuration does not list its receiver %d", shard.ErrMalformed, s.msg.GetTo())
 	}
 	return nil
 }
 
 // step offers the snapshot to raft. If raft accepts it, the next Ready has it.
 func (s *incomingSnapshot) step(r *receivedSnapshot) {
-	if !s.g.heardFrom(shard.ReplicaID(r.msg.From), r.node) {
+	if !s.g.heardFrom(shard.ReplicaID(r.msg.GetFrom()), r.node) {
 		s.discard(r)
 		return
 	}
@@ -231,10 +231,10 @@ func (s *incomingSnapshot) step(r *receivedSnapshot) {
 		s.discard(r)
 		return
 	}
-	s.g.removal.heardLeader(&r.msg)
+	s.g.removal.heardLeader(r.msg)
 	s.offered = r
 	_ = s.g.raft.Step(r.msg)
-	s.g.promiseTo(&r.msg, r.node, 0) // when the stream began the node may have run another incarnation
+	s.g.promiseTo(r.msg, r.node, 0) // when the stream began the node may have run another incarnation
 }
 
 // discardUnaccepted discards the snapshot that raft was offered, if it has no use for it.

@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
@@ -38,7 +39,7 @@ type snapshotDelivery struct {
 	g       *Group
 	replica shard.ReplicaID // the receiver
 	node    shard.NodeID
-	msg     raftpb.Message // as raft made it
+	msg     *raftpb.Message // as raft made it
 
 	// index is the applied index of the open view, or a lower one; 0 while there is no view.
 	index atomic.Uint64
@@ -57,16 +58,16 @@ type snapshotDelivery struct {
 // announce implements raft.Storage.Snapshot. It is called on the group's turn, within a Step.
 // raft uses index, term and configuration for nothing but the receiver's progress. What is sent
 // is read later, and is never older.
-func (s *outgoingSnapshots) announce() (raftpb.Snapshot, error) {
+func (s *outgoingSnapshots) announce() (*raftpb.Snapshot, error) {
 	g := s.g
 	d := g.machine.Descriptor()
 	// raft panics on any other error.
 	if d == nil || s.unreported() >= snapshotsPerGroupMax || g.host.snapshotsOut.Load() >= snapshotsOutMax ||
 		g.host.cfg.Withholds(d.Span) {
-		return raftpb.Snapshot{}, raft.ErrSnapshotTemporarilyUnavailable
+		return nil, raft.ErrSnapshotTemporarilyUnavailable
 	}
-	return raftpb.Snapshot{Metadata: raftpb.SnapshotMetadata{
-		Index: g.applied.Index, Term: g.applied.Term, ConfState: confState(d.Replicas)}}, nil
+	return &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
+		Index: new(g.applied.Index), Term: new(g.applied.Term), ConfState: confState(d.Replicas)}}, nil
 }
 
 func (s *outgoingSnapshots) unreported() (n int) {
@@ -80,8 +81,8 @@ func (s *outgoingSnapshots) unreported() (n int) {
 
 // send puts a MsgSnap into the transport's queue.
 func (s *outgoingSnapshots) send(m *raftpb.Message) {
-	g, replica := s.g, shard.ReplicaID(m.To)
-	d := &snapshotDelivery{g: g, replica: replica, node: g.replicas.nodeOf(replica), msg: *m}
+	g, replica := s.g, shard.ReplicaID(m.GetTo())
+	d := &snapshotDelivery{g: g, replica: replica, node: g.replicas.nodeOf(replica), msg: m}
 	refused := s.refuse(d)
 	s.deliveries = slices.DeleteFunc(s.deliveries, func(o *snapshotDelivery) bool { return o.replica == replica && o.reported })
 	s.deliveries = append(s.deliveries, d)
@@ -146,10 +147,10 @@ func (d *snapshotDelivery) read(view *storage.Snapshot) (OutgoingSnapshot, error
 		return OutgoingSnapshot{}, fmt.Errorf("the replica was removed: %w", shard.ErrUnavailable)
 	case g.host.cfg.Withholds(state.Descriptor.Span):
 		return OutgoingSnapshot{}, fmt.Errorf("the replica's data is withheld: %w", shard.ErrUnavailable)
-	case g.Term() != d.msg.Term || state.AppliedTerm > d.msg.Term:
+	case g.Term() != d.msg.GetTerm() || state.AppliedTerm > d.msg.GetTerm():
 		// The message counts as one of the term's leader. In a later term another leader knows
 		// what the receiver lacks.
-		return OutgoingSnapshot{}, fmt.Errorf("term %d, in which the snapshot was asked for, has ended: %w", d.msg.Term, shard.ErrDropped)
+		return OutgoingSnapshot{}, fmt.Errorf("term %d, in which the snapshot was asked for, has ended: %w", d.msg.GetTerm(), shard.ErrDropped)
 	}
 	receiver, listed := state.Descriptor.Replica(d.replica)
 	if !listed || receiver.Node != d.node {
@@ -162,20 +163,20 @@ func (d *snapshotDelivery) read(view *storage.Snapshot) (OutgoingSnapshot, error
 	if err != nil {
 		return OutgoingSnapshot{}, err
 	}
-	m := d.msg
-	m.Snapshot = &raftpb.Snapshot{Metadata: raftpb.SnapshotMetadata{
-		Index: state.Applied, Term: state.AppliedTerm, ConfState: confState(state.Descriptor.Replicas)}}
+	m := proto.CloneOf(d.msg)
+	m.Snapshot = &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
+		Index: new(state.Applied), Term: new(state.AppliedTerm), ConfState: confState(state.Descriptor.Replicas)}}
 	if !small && g.host.engine.Gate().IsActive(clusterversion.V15) {
-		m.RejectHint = g.host.cfg.SnapshotBytes(g.shard) // raft does not use the field there
+		m.RejectHint = new(g.host.cfg.SnapshotBytes(g.shard)) // raft does not use the field there
 	}
 	d.index.Store(state.Applied)
 	startKey := state.Descriptor.Span.Start
 	var chunks ChunkSource = &viewChunks{shard: g.shard, view: view, bytesSent: &d.bytesSent}
 	if !small && receiver.Role == shard.Learner {
-		chunks = &yieldingChunks{ChunkSource: chunks, g: g, term: m.Term, openedAt: g.host.env.Now()}
+		chunks = &yieldingChunks{ChunkSource: chunks, g: g, term: m.GetTerm(), openedAt: g.host.env.Now()}
 	}
 	return OutgoingSnapshot{
-		Header: appendMessage(nil, g.shard, startKey, &m, 0, messageBytes(g.shard, startKey, &m, 0)),
+		Header: appendMessage(nil, g.shard, startKey, m, 0, messageBytes(g.shard, startKey, m, 0)),
 		Large:  !small,
 		Chunks: chunks,
 	}, nil

@@ -96,9 +96,9 @@ func TestSplitEndsThePauseAfterSnapshotsThatDidNotFit(t *testing.T) {
 
 func TestFormatOfSnapshotWithSize(t *testing.T) {
 	s := goldentest.NewSamples(t, "v15_snapshot_header", *update)
-	m := raftpb.Message{Type: raftpb.MsgSnap, RejectHint: 200 << 20, Snapshot: &raftpb.Snapshot{
-		Metadata: raftpb.SnapshotMetadata{Index: 11, Term: 1, ConfState: raftpb.ConfState{Voters: []uint64{1, 2, 3}}}}}
-	if e, _, err := nextMessage(s.Bytes("header", goldenMessage("", &m, 0))); err != nil || e.msg.RejectHint != 200<<20 {
+	m := plainMessage{Type: raftpb.MsgSnap, RejectHint: 200 << 20, Snapshot: &raftpb.Snapshot{
+		Metadata: &raftpb.SnapshotMetadata{Index: new(uint64(11)), Term: new(uint64(1)), ConfState: &raftpb.ConfState{Voters: []uint64{1, 2, 3}}}}}.pb()
+	if e, _, err := nextMessage(s.Bytes("header", goldenMessage("", m, 0))); err != nil || e.msg.GetRejectHint() != 200<<20 {
 		t.Errorf("decoded %+v, %v", e, err)
 	}
 	s.Check()

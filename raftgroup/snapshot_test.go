@@ -55,15 +55,15 @@ func newLaggingCluster(t testing.TB, seed uint64, valueBytes int) (c *cluster, f
 }
 
 // snapshotMessage returns the message with which the node announces a view of a shard.
-func (n *testNode) snapshotMessage(view *storage.Snapshot, id shard.ID, to shard.ReplicaID, term uint64) raftpb.Message {
+func (n *testNode) snapshotMessage(view *storage.Snapshot, id shard.ID, to shard.ReplicaID, term uint64) *raftpb.Message {
 	n.c.t.Helper()
 	state, ok, err := view.State(id)
 	if err != nil || !ok {
 		n.c.t.Fatal(ok, err)
 	}
-	return raftpb.Message{Type: raftpb.MsgSnap, From: uint64(n.group(id).replica), To: uint64(to), Term: term,
-		Snapshot: &raftpb.Snapshot{Metadata: raftpb.SnapshotMetadata{Index: state.Applied, Term: state.AppliedTerm,
-			ConfState: confState(state.Descriptor.Replicas)}}}
+	return plainMessage{Type: raftpb.MsgSnap, From: uint64(n.group(id).replica), To: uint64(to), Term: term,
+		Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: new(state.Applied), Term: new(state.AppliedTerm),
+			ConfState: confState(state.Descriptor.Replicas)}}}.pb()
 }
 
 // outgoing returns a snapshot of shard 5 as a delivery would open it.
@@ -119,7 +119,7 @@ func TestTruncationWaitsForActiveFollowers(t *testing.T) {
 	c.startAndPut()
 	l := c.waitLeader(5)
 	slow := shard.NodeID(uint64(l.id)%3 + 1)
-	c.filter = func(_, to shard.NodeID, e *envelope) bool { return to != slow || e.msg.Type != raftpb.MsgApp }
+	c.filter = func(_, to shard.NodeID, e *envelope) bool { return to != slow || e.msg.GetType() != raftpb.MsgApp }
 	at := c.node(slow).group(5).Status().Last
 	for i := range 80 {
 		c.put(5, fmt.Sprintf("k=%0400d", i))
@@ -152,7 +152,7 @@ func TestFailedSnapshotIsTriedAgain(t *testing.T) {
 	c.put(5, "k=v")
 	failures := 0
 	c.filter = func(_, _ shard.NodeID, e *envelope) bool {
-		if e.msg.Type == raftpb.MsgSnap {
+		if e.msg.GetType() == raftpb.MsgSnap {
 			failures++
 			return failures > 3
 		}
@@ -175,7 +175,7 @@ func TestUnacceptedSnapshotIsDiscarded(t *testing.T) {
 	view := l.engine.NewSnapshot()
 	m := l.snapshotMessage(view, 5, shard.ReplicaID(to.id), l.machine(5).leadership.Term)
 	tr := &loopTransport{n: l, incarnation: l.incarnation}
-	if err := tr.stream(to.id, outgoing(&m, false, view)); err != nil {
+	if err := tr.stream(to.id, outgoing(m, false, view)); err != nil {
 		t.Fatal(err)
 	}
 	c.until("the slot is free", func() bool { return !to.group(5).incomingSnapshot.receiving.Load() })
@@ -198,19 +198,19 @@ func TestForeignSnapshotsAreRefused(t *testing.T) {
 	send := func(change func(*raftpb.Message)) error {
 		view := l.engine.NewSnapshot()
 		m := l.snapshotMessage(view, 5, shard.ReplicaID(to), 99)
-		change(&m)
-		return tr.stream(to, outgoing(&m, false, view))
+		change(m)
+		return tr.stream(to, outgoing(m, false, view))
 	}
 	for name, change := range map[string]func(*raftpb.Message){
-		"another index":         func(m *raftpb.Message) { m.Snapshot.Metadata.Index += 5 },
-		"another term":          func(m *raftpb.Message) { m.Snapshot.Metadata.Term++ },
+		"another index":         func(m *raftpb.Message) { *m.Snapshot.Metadata.Index += 5 },
+		"another term":          func(m *raftpb.Message) { *m.Snapshot.Metadata.Term++ },
 		"another configuration": func(m *raftpb.Message) { m.Snapshot.Metadata.ConfState.Voters = []uint64{1, 2} },
 	} {
 		if err := send(change); !errors.Is(err, shard.ErrMalformed) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if err := send(func(m *raftpb.Message) { m.To = uint64(6 - l.id - to) }); !errors.Is(err, shard.ErrUnavailable) {
+	if err := send(func(m *raftpb.Message) { m.To = new(uint64(6 - l.id - to)) }); !errors.Is(err, shard.ErrUnavailable) {
 		t.Errorf("for a replica of a lower ID: %v", err)
 	}
 	if c.node(to).group(5).incomingSnapshot.receiving.Load() || c.node(to).host.snapshotsIn.Load() != 0 {
@@ -305,8 +305,8 @@ func TestParkedGroup(t *testing.T) {
 	g := far.group(5)
 	c.until("the group is parked", func() bool { return g.incomingSnapshot.parked() })
 	applies := far.machine(5).applies
-	m := raftpb.Message{Type: raftpb.MsgHeartbeat, From: uint64(l.id), To: uint64(far.id), Term: l.machine(5).leadership.Term}
-	frame := appendMessage(nil, 5, nil, &m, 0, messageBytes(5, nil, &m, 0))
+	m := plainMessage{Type: raftpb.MsgHeartbeat, From: uint64(l.id), To: uint64(far.id), Term: l.machine(5).leadership.Term}.pb()
+	frame := appendMessage(nil, 5, nil, m, 0, messageBytes(5, nil, m, 0))
 	for range incomingPerGroupMax + 100 {
 		if err := far.host.Receive(l.id, frame); err != nil {
 			t.Fatal(err)
@@ -371,7 +371,7 @@ func TestCrashBetweenTermAndIngest(t *testing.T) {
 	m := l.snapshotMessage(view, 5, shard.ReplicaID(far.id), term)
 	c.heal()
 	tr := &loopTransport{n: l, incarnation: l.incarnation}
-	if err := tr.stream(far.id, outgoing(&m, true, view)); err != nil {
+	if err := tr.stream(far.id, outgoing(m, true, view)); err != nil {
 		t.Fatal(err)
 	}
 	g := far.group(5)
@@ -385,8 +385,8 @@ func TestCrashBetweenTermAndIngest(t *testing.T) {
 	if s := far.group(5).Status(); far.machine(5).Applied() != before || s.Err != nil {
 		t.Errorf("applied %+v, before %+v; %v", far.machine(5).Applied(), before, s.Err)
 	}
-	if hs, err := far.group(5).log.InitialState(); err != nil || hs.Term < term {
-		t.Errorf("term %d, want %d; %v", hs.Term, term, err)
+	if hs := far.group(5).log.HardState(); hs.Term < term {
+		t.Errorf("term %d, want %d", hs.Term, term)
 	}
 	c.mustAgree(5)
 }
@@ -520,12 +520,12 @@ func TestWaitingSnapshotHoldsNothingBack(t *testing.T) {
 	// The receiver's acknowledgement of the snapshot is slow. Its other answers are not, and must
 	// not make the leader send entries that its log does not have any more.
 	c.filter = func(from, to shard.NodeID, e *envelope) bool {
-		if from != far.id || e.msg.Type != raftpb.MsgAppResp {
+		if from != far.id || e.msg.GetType() != raftpb.MsgAppResp {
 			return true
 		}
 		m := e.msg
 		c.env.AfterFunc(time.Second, c.env.NewQueue(""), func() {
-			if err := c.node(to).host.Receive(from, appendMessage(nil, 5, nil, &m, 0, messageBytes(5, nil, &m, 0))); err != nil {
+			if err := c.node(to).host.Receive(from, appendMessage(nil, 5, nil, m, 0, messageBytes(5, nil, m, 0))); err != nil {
 				t.Error(err)
 			}
 		})
@@ -556,7 +556,7 @@ func TestReceiverHoldsBackTruncation(t *testing.T) {
 	c.until("it has landed", func() bool { return held.deliveredAt > 0 })
 	l, g := held.g.host.cfg.Node, held.g
 	// From here on no append reaches the receiver.
-	c.filter = func(from, to shard.NodeID, e *envelope) bool { return to != far.id || e.msg.Type != raftpb.MsgApp }
+	c.filter = func(from, to shard.NodeID, e *envelope) bool { return to != far.id || e.msg.GetType() != raftpb.MsgApp }
 	c.overwrite(5, 100) // more than a leader keeps for an active follower
 	if first, _ := g.log.FirstIndex(); first > held.index.Load()+1 {
 		t.Errorf("the log starts at %d, the receiver is at %d", first, held.index.Load())

@@ -17,12 +17,12 @@ func (g *Group) spares(id shard.ReplicaID) bool {
 
 // withholds reports whether a message must not be sent.
 func (g *Group) withholds(m *raftpb.Message) bool {
-	return m.Type == raftpb.MsgApp && g.spares(shard.ReplicaID(m.To))
+	return m.GetType() == raftpb.MsgApp && g.spares(shard.ReplicaID(m.GetTo()))
 }
 
 // ignores reports whether raft must not get a message.
 func (g *Group) ignores(m *raftpb.Message) bool {
-	return m.Type == raftpb.MsgHeartbeatResp && g.spares(shard.ReplicaID(m.From))
+	return m.GetType() == raftpb.MsgHeartbeatResp && g.spares(shard.ReplicaID(m.GetFrom()))
 }
 
 // WakeGroupsOf wakes the groups with a replica on a node, at a bounded rate. Call it when the node may no longer be

@@ -36,7 +36,7 @@ func childBeforeSplit(c *cluster) (far *testNode, r *Group) {
 	l := c.waitLeader(5)
 	far = c.node(l.id%3 + 1)
 	c.filter = func(from, to shard.NodeID, e *envelope) bool {
-		return to != far.id || e.shard != 5 || e.msg.Type != raftpb.MsgApp
+		return to != far.id || e.shard != 5 || e.msg.GetType() != raftpb.MsgApp
 	}
 	c.split(5, "m", 6)
 	c.until("the child has a replica there", func() bool { _, ok := far.host.Group(6); return ok })
@@ -254,7 +254,7 @@ func splitsAtRandom(t *testing.T, seed uint64) {
 			// One shard's appends do not reach one node.
 			id, far := shard.ID(low+rnd.IntN(high-low+1)), shard.NodeID(1+rnd.IntN(5))
 			c.filter = func(_, to shard.NodeID, e *envelope) bool {
-				return to != far || e.shard != id || e.msg.Type != raftpb.MsgApp && e.msg.Type != raftpb.MsgSnap
+				return to != far || e.shard != id || e.msg.GetType() != raftpb.MsgApp && e.msg.GetType() != raftpb.MsgSnap
 			}
 		case p < 97:
 			c.filter = nil

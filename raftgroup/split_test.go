@@ -136,18 +136,14 @@ func TestSplitCrashBeforeChildHardState(t *testing.T) {
 }
 
 // hardState returns the term and vote that a node has on disk.
-func (n *testNode) hardState(id shard.ID) raftpb.HardState {
+func (n *testNode) hardState(id shard.ID) storage.HardState {
 	n.c.t.Helper()
 	l, err := n.engine.OpenLog(id, n.group(id).replica)
 	if err != nil {
 		n.c.t.Fatal(err)
 	}
 	defer l.Release()
-	hs, err := l.InitialState()
-	if err != nil {
-		n.c.t.Fatal(err)
-	}
-	return hs
+	return l.HardState()
 }
 
 // childVotesBeforeSplit lets a node vote in the child before it has applied the split that
@@ -162,7 +158,7 @@ func childVotesBeforeSplit(t testing.TB) error {
 		return !(to == late.id && e.shard == 5) && !(to == other.id && e.shard == 9)
 	}
 	c.split(5, "m", 9)
-	var voted raftpb.HardState
+	var voted storage.HardState
 	c.until("the late node votes", func() bool {
 		if late.machine(9) != nil {
 			voted = late.hardState(9)
@@ -180,9 +176,9 @@ func childVotesBeforeSplit(t testing.TB) error {
 	late.start()
 	granted := false
 	c.onSend = func(n *testNode, e *envelope) {
-		granted = granted || n == late && e.shard == 9 && e.msg.Type == raftpb.MsgVoteResp && !e.msg.Reject && e.msg.Term == voted.Term
+		granted = granted || n == late && e.shard == 9 && e.msg.GetType() == raftpb.MsgVoteResp && !e.msg.GetReject() && e.msg.GetTerm() == voted.Term
 	}
-	late.deliver(other.id, 9, raftpb.Message{Type: raftpb.MsgVote, From: uint64(other.id), To: uint64(late.id), Term: voted.Term, Index: 1000, LogTerm: voted.Term})
+	late.deliver(other.id, 9, plainMessage{Type: raftpb.MsgVote, From: uint64(other.id), To: uint64(late.id), Term: voted.Term, Index: 1000, LogTerm: voted.Term}.pb())
 	c.runFor(100 * time.Millisecond)
 	if granted || late.hardState(9).Term < voted.Term {
 		return fmt.Errorf("it has voted twice in term %d; on disk it has %+v", voted.Term, late.hardState(9))
@@ -328,7 +324,7 @@ func TestSplitAfterOwnRemoval(t *testing.T) {
 	c.mustAgree(5)
 	// It gets the entries of its removal and of the split together.
 	c.filter = func(_, to shard.NodeID, e *envelope) bool {
-		return to != from.id || e.isRaft() && e.msg.Type != raftpb.MsgApp
+		return to != from.id || e.isRaft() && e.msg.GetType() != raftpb.MsgApp
 	}
 	c.changeUntilApplied(5, shard.Change{Kind: shard.RemoveLearner, Replica: old})
 	l := c.waitLeader(5)
@@ -339,13 +335,13 @@ func TestSplitAfterOwnRemoval(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	prev := entries[0].Index - 1
+	prev := entries[0].GetIndex() - 1
 	term, err := l.group(5).log.Term(prev)
 	if err != nil {
 		t.Fatal(err)
 	}
-	from.deliver(l.id, 5, raftpb.Message{Type: raftpb.MsgApp, From: uint64(l.group(5).replica), To: uint64(old), Term: l.machine(5).leadership.Term,
-		Index: prev, LogTerm: term, Entries: entries, Commit: l.machine(5).state.Applied})
+	from.deliver(l.id, 5, plainMessage{Type: raftpb.MsgApp, From: uint64(l.group(5).replica), To: uint64(old), Term: l.machine(5).leadership.Term,
+		Index: prev, LogTerm: term, Entries: entries, Commit: l.machine(5).state.Applied}.pb())
 	c.until("the node is free", func() bool { return from.free(5) && from.machine(9) == nil })
 	if rows := from.rows(testSpan(5)); rows > 0 {
 		t.Errorf("it has %d keys", rows)
@@ -527,14 +523,14 @@ func TestSnapshotBeforeTheSplitIsRefusedAtOnce(t *testing.T) {
 	c.mustAgree(5)
 	late := c.node(c.waitLeader(5).id%3 + 1)
 	c.filter = func(_, to shard.NodeID, e *envelope) bool {
-		return to != late.id || e.shard == 9 && e.msg.Type != raftpb.MsgApp
+		return to != late.id || e.shard == 9 && e.msg.GetType() != raftpb.MsgApp
 	}
 	c.split(5, "m", 9)
 	l := c.waitLeader(9)
 	m, chunks := l.snapshotNow(9, shard.ReplicaID(late.id), l.machine(9).leadership.Term)
 	start := c.descriptor(9).Span.Start
 	ask := func() error {
-		sink, err := late.host.ReceiveSnapshot(l.id, appendMessage(nil, 9, start, &m, 0, messageBytes(9, start, &m, 0)), false)
+		sink, err := late.host.ReceiveSnapshot(l.id, appendMessage(nil, 9, start, m, 0, messageBytes(9, start, m, 0)), false)
 		if err == nil {
 			sink.Abort(nil)
 		}

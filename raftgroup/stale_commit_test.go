@@ -23,7 +23,7 @@ func TestVoterRestartsTwoConfigurationsBehind(t *testing.T) {
 
 	blocked := true
 	c.filter = func(_, to shard.NodeID, e *envelope) bool {
-		return !(blocked && to == a.id && e.msg.Type == raftpb.MsgApp)
+		return !(blocked && to == a.id && e.msg.GetType() == raftpb.MsgApp)
 	}
 	c.mustChange(5, shard.Change{Kind: shard.Promote, Replica: added}, shard.Change{Kind: shard.Demote, Replica: shard.ReplicaID(b.id)})
 	c.isolate(b.id)
@@ -34,7 +34,7 @@ func TestVoterRestartsTwoConfigurationsBehind(t *testing.T) {
 	leave, _ := l.group(5).log.LastIndex()
 	acknowledged := false
 	c.onSend = func(from *testNode, e *envelope) {
-		if from == a && e.msg.Type == raftpb.MsgAppResp && !e.msg.Reject && e.msg.Index >= leave {
+		if from == a && e.msg.GetType() == raftpb.MsgAppResp && !e.msg.GetReject() && e.msg.GetIndex() >= leave {
 			acknowledged = true
 		}
 	}

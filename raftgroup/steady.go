@@ -88,7 +88,9 @@ func (g *Group) idleAcknowledgements() int {
 	return max(voters/2-ahead, 0)
 }
 
-func isAcknowledgement(m *raftpb.Message) bool { return m.Type == raftpb.MsgAppResp && !m.Reject }
+func isAcknowledgement(m *raftpb.Message) bool {
+	return m.GetType() == raftpb.MsgAppResp && !m.GetReject()
+}
 
 // stepSteadyTick does the work of all ticks since the last one.
 func (g *Group) stepSteadyTick() {

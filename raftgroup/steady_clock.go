@@ -74,15 +74,15 @@ func (b *mailbox) acknowledgers(index uint64) (members uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	add := func(m *raftpb.Message) {
-		if isAcknowledgement(m) && m.Index >= index {
-			members |= memberBit(m.From)
+		if isAcknowledgement(m) && m.GetIndex() >= index {
+			members |= memberBit(m.GetFrom())
 		}
 	}
 	for i := range b.messages {
-		add(&b.messages[i].msg)
+		add(b.messages[i].msg)
 	}
 	for i := range b.storageResponses {
-		add(&b.storageResponses[i].msg)
+		add(b.storageResponses[i].msg)
 	}
 	return members
 }
@@ -160,8 +160,8 @@ func (g *Group) noteHeartbeats(messages []incomingMessage) {
 		return
 	}
 	for i := range messages {
-		if m := &messages[i].msg; m.Type == raftpb.MsgHeartbeat {
-			s.mustApply, s.maySleep = true, len(m.Context) > 0
+		if m := messages[i].msg; m.GetType() == raftpb.MsgHeartbeat {
+			s.mustApply, s.maySleep = true, isRound(m.Context)
 		}
 	}
 }

@@ -32,7 +32,7 @@ func TestCostOfSlowWrites(t *testing.T) {
 		c, l, f := newSteadyCluster(t, 150)
 		heartbeats := uint64(0)
 		c.onSend = func(_ *testNode, e *envelope) {
-			if e.isRaft() && e.msg.Type == raftpb.MsgHeartbeat {
+			if e.isRaft() && e.msg.GetType() == raftpb.MsgHeartbeat {
 				heartbeats++
 			}
 		}
@@ -105,7 +105,7 @@ func TestSteadyFollowersApplyTheLastEntry(t *testing.T) {
 func TestSteadyLeaderRepeatsLostCommit(t *testing.T) {
 	afterEachPause(t, func(c *cluster, _, _ *testNode, pause time.Duration) {
 		c.put(5, "k=x")
-		c.filter = func(_, _ shard.NodeID, e *envelope) bool { return e.msg.Type != raftpb.MsgHeartbeat }
+		c.filter = func(_, _ shard.NodeID, e *envelope) bool { return e.msg.GetType() != raftpb.MsgHeartbeat }
 		c.pass(620 * time.Millisecond)
 		c.filter = nil
 		c.pass(300 * time.Millisecond)
@@ -137,7 +137,7 @@ func TestSteadyTransferTakesAnElectionTimeout(t *testing.T) {
 	c, l, f := newSteadyCluster(t, 152)
 	c.put(5, "k=x")
 	c.pass(450 * time.Millisecond)
-	c.filter = func(_, _ shard.NodeID, e *envelope) bool { return e.msg.Type != raftpb.MsgTimeoutNow }
+	c.filter = func(_, _ shard.NodeID, e *envelope) bool { return e.msg.GetType() != raftpb.MsgTimeoutNow }
 	began, o := c.env.Now(), l.transfer(5, f.group(5).replica)
 	c.until("the transfer ends", o.done)
 	if took := c.env.Now() - began; !errors.Is(o.err, shard.ErrDropped) || took < 1400*time.Millisecond || took > 1700*time.Millisecond {
@@ -185,8 +185,8 @@ func TestSteadyLeaderSleepsWithoutAMember(t *testing.T) {
 	c.isolate(f.id)
 	c.onSend = func(source *testNode, e *envelope) {
 		g := f.group(5)
-		if source == l && e.msg.Type == raftpb.MsgHeartbeat && e.to == g.replica && e.msg.Commit > g.LastAppended() {
-			t.Errorf("a heartbeat commits entry %d of %d", e.msg.Commit, g.LastAppended())
+		if source == l && e.msg.GetType() == raftpb.MsgHeartbeat && e.to == g.replica && e.msg.GetCommit() > g.LastAppended() {
+			t.Errorf("a heartbeat commits entry %d of %d", e.msg.GetCommit(), g.LastAppended())
 		}
 	}
 	c.put(5, "k=x")

@@ -35,7 +35,7 @@ func TestSteadyGroupCostsItsEntries(t *testing.T) {
 	c, l, f := newSteadyCluster(t, 140)
 	heartbeats, applies := 0, 0
 	c.onSend = func(_ *testNode, e *envelope) {
-		if e.isRaft() && e.msg.Type == raftpb.MsgHeartbeat {
+		if e.isRaft() && e.msg.GetType() == raftpb.MsgHeartbeat {
 			heartbeats++
 		}
 	}
@@ -82,7 +82,7 @@ func TestSteadyLeaderCommitsAtOnce(t *testing.T) {
 // Heartbeats find a lost append that no other one follows.
 func TestSteadyLeaderRepeatsLostAppend(t *testing.T) {
 	c, l, _ := newSteadyCluster(t, 141)
-	c.filter = func(_, _ shard.NodeID, e *envelope) bool { return e.msg.Type != raftpb.MsgApp }
+	c.filter = func(_, _ shard.NodeID, e *envelope) bool { return e.msg.GetType() != raftpb.MsgApp }
 	o := l.propose(5, "k=x")
 	c.runFor(20 * time.Millisecond)
 	c.filter = nil

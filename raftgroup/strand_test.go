@@ -24,7 +24,7 @@ func leaderDiesAfterLeave(t testing.TB) error {
 	c.mustAgree(5)
 	leave := l.machine(5).Applied().Index + 1
 	c.filter = func(from, to shard.NodeID, e *envelope) bool {
-		return from != l.id || to == demoted.id || e.msg.Commit < leave
+		return from != l.id || to == demoted.id || e.msg.GetCommit() < leave
 	}
 	c.changeUntilApplied(5, shard.Change{Kind: shard.LeaveJoint})
 	l.propose(5, "k=w")
@@ -57,14 +57,14 @@ func learnerBlocksElection(t testing.TB) error {
 	informed, behind := c.node(l.id%3+1), c.node((l.id+1)%3+1)
 	change := l.machine(5).Applied().Index + 1
 	c.filter = func(from, to shard.NodeID, e *envelope) bool {
-		return to != behind.id && (to != learner.id || e.msg.Commit < change)
+		return to != behind.id && (to != learner.id || e.msg.GetCommit() < change)
 	}
 	c.changeUntilApplied(5, shard.Change{Kind: shard.Promote, Replica: added}, shard.Change{Kind: shard.Demote, Replica: c.replicaOn(5, behind.id)})
 	c.until("another voter knows of the change", func() bool { return informed.machine(5).Applied().Index == change })
 	l.crash()
 	l.start()
 	c.filter = func(from, to shard.NodeID, e *envelope) bool {
-		return from == l.id && to != behind.id && (to == learner.id || e.msg.Type != raftpb.MsgApp) || from == informed.id && to == l.id && e.msg.Type != raftpb.MsgPreVote
+		return from == l.id && to != behind.id && (to == learner.id || e.msg.GetType() != raftpb.MsgApp) || from == informed.id && to == l.id && e.msg.GetType() != raftpb.MsgPreVote
 	}
 	c.until("the learner has the longest log", func() bool { last, _ := learner.group(5).log.LastIndex(); return last > change })
 	l.crash()

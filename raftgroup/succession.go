@@ -52,7 +52,7 @@ func (g *Group) replaceLeader() {
 	g.succession = succession{leader: p.leader}
 	if p.preVote != nil {
 		g.heardCandidate(p.preVote)
-		_ = g.raft.Step(*p.preVote) // an error means that the sender is not a member here
+		_ = g.raft.Step(p.preVote) // an error means that the sender is not a member here
 	}
 }
 
@@ -70,8 +70,8 @@ func (g *Group) heardCandidate(m *raftpb.Message) {
 	}
 	last, _ := g.log.LastIndex() // it never fails
 	term, _ := g.log.Term(last)
-	if m.LogTerm < term || (m.LogTerm == term && m.Index < last) {
-		g.succession.outdated |= memberBit(m.From)
+	if m.GetLogTerm() < term || (m.GetLogTerm() == term && m.GetIndex() < last) {
+		g.succession.outdated |= memberBit(m.GetFrom())
 		return
 	}
 	g.succession, g.standAt = succession{}, max(g.standAt, g.clock+standPause)

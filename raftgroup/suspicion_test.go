@@ -192,7 +192,7 @@ func TestSuccessorNeedsNoTick(t *testing.T) {
 		c := newActiveCluster(t, 340+seed, 3, nil)
 		l, a, b := c.startSettled()
 		if behind := []*testNode{nil, a, b}[seed%3]; behind != nil {
-			c.filter = func(_, to shard.NodeID, e *envelope) bool { return to != behind.id || e.msg.Type != raftpb.MsgApp }
+			c.filter = func(_, to shard.NodeID, e *envelope) bool { return to != behind.id || e.msg.GetType() != raftpb.MsgApp }
 			c.put(5, "k=w")
 			c.filter = nil
 		}

@@ -50,7 +50,7 @@ type syncState struct {
 // a large snapshot is in the mailbox before any later entry is written, and the next turn steps it first.
 func (g *Group) stepWritten(m *raftpb.Message) {
 	last := len(m.Responses) - 1
-	if last < 0 || m.Responses[last].Type != raftpb.MsgStorageAppendResp || g.incomingSnapshot.parked() {
+	if last < 0 || m.Responses[last].GetType() != raftpb.MsgStorageAppendResp || g.incomingSnapshot.parked() {
 		return
 	}
 	_ = g.raft.Step(m.Responses[last])
@@ -62,7 +62,7 @@ func (g *Group) stepWritten(m *raftpb.Message) {
 type syncWaiter struct {
 	group     *Group
 	instance  uint64 // of the group's RawNode
-	responses []raftpb.Message
+	responses []*raftpb.Message
 	promise   promise // of the group when the responses were made
 	snapshot  *receivedSnapshot
 }
@@ -114,10 +114,10 @@ func (w *syncWaiter) release() {
 		return // a removed replica sends nothing more
 	}
 	for i := range w.responses {
-		if shard.ReplicaID(w.responses[i].To) == g.replica {
-			g.pushStorageResponse(w.instance, &w.responses[i])
+		if shard.ReplicaID(w.responses[i].GetTo()) == g.replica {
+			g.pushStorageResponse(w.instance, w.responses[i])
 		} else {
-			g.send(&w.responses[i], w.promise.promisedIn(&w.responses[i]))
+			g.send(w.responses[i], w.promise.promisedIn(w.responses[i]))
 		}
 	}
 }

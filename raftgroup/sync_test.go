@@ -18,8 +18,8 @@ import (
 // acknowledges.
 func checkDurable(n *testNode, e *envelope) {
 	t := n.c.t
-	m := &e.msg
-	if m.Reject || m.Type != raftpb.MsgVoteResp && m.Type != raftpb.MsgAppResp {
+	m := e.msg
+	if m.GetReject() || m.GetType() != raftpb.MsgVoteResp && m.GetType() != raftpb.MsgAppResp {
 		return
 	}
 	end := &process{Env: newLoop(1)}
@@ -33,22 +33,19 @@ func checkDurable(n *testNode, e *envelope) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	hs, err := log.InitialState()
-	if err != nil {
-		t.Fatal(err)
-	}
+	hs := log.HardState()
 	last, err := log.LastIndex()
 	if err != nil {
 		t.Fatal(err)
 	}
-	switch m.Type {
+	switch m.GetType() {
 	case raftpb.MsgVoteResp:
-		if hs.Term < m.Term || hs.Term == m.Term && hs.Vote != m.To {
-			t.Errorf("node %d votes for %d in term %d, and would remember vote %d in term %d", n.id, m.To, m.Term, hs.Vote, hs.Term)
+		if hs.Term < m.GetTerm() || hs.Term == m.GetTerm() && hs.Vote != m.GetTo() {
+			t.Errorf("node %d votes for %d in term %d, and would remember vote %d in term %d", n.id, m.GetTo(), m.GetTerm(), hs.Vote, hs.Term)
 		}
 	case raftpb.MsgAppResp:
-		if hs.Term < m.Term || last < m.Index {
-			t.Errorf("node %d acknowledges index %d in term %d, and would have index %d in term %d", n.id, m.Index, m.Term, last, hs.Term)
+		if hs.Term < m.GetTerm() || last < m.GetIndex() {
+			t.Errorf("node %d acknowledges index %d in term %d, and would have index %d in term %d", n.id, m.GetIndex(), m.GetTerm(), last, hs.Term)
 		}
 	}
 }
@@ -90,13 +87,13 @@ func TestRepeatedVoteWaitsForTheFirst(t *testing.T) {
 	n := c.node(2)
 	votes := 0
 	c.onSend = func(from *testNode, e *envelope) {
-		if from == n && e.msg.Type == raftpb.MsgVoteResp {
+		if from == n && e.msg.GetType() == raftpb.MsgVoteResp {
 			votes++
 			checkDurable(n, e)
 		}
 	}
 	ask := func() {
-		m := raftpb.Message{Type: raftpb.MsgVote, From: 1, To: 2, Term: 4, Index: 12, LogTerm: 3}
+		m := plainMessage{Type: raftpb.MsgVote, From: 1, To: 2, Term: 4, Index: 12, LogTerm: 3}.pb()
 		n.deliver(1, 7, m)
 	}
 	ask()
@@ -130,21 +127,21 @@ func TestUnsyncedTermIsCovered(t *testing.T) {
 	n := c.node(2)
 	acks := 0
 	c.onSend = func(from *testNode, e *envelope) {
-		if e.msg.Type == raftpb.MsgAppResp {
+		if e.msg.GetType() == raftpb.MsgAppResp {
 			acks++
 			checkDurable(n, e)
 		}
 	}
-	deliver := func(m raftpb.Message) {
-		m.From, m.To = 1, 2
+	deliver := func(m *raftpb.Message) {
+		m.From, m.To = new(uint64(1)), new(uint64(2))
 		n.deliver(1, 5, m)
 	}
-	deliver(raftpb.Message{Type: raftpb.MsgHeartbeat, Term: 8})
+	deliver(plainMessage{Type: raftpb.MsgHeartbeat, Term: 8}.pb())
 	c.runFor(5 * time.Millisecond)
 	if s := n.host.Stats(); s.SyncedRounds != 0 {
 		t.Errorf("%d syncs that nothing waits for", s.SyncedRounds)
 	}
-	deliver(raftpb.Message{Type: raftpb.MsgApp, Term: 8, Index: 10, LogTerm: 1, Commit: 10})
+	deliver(plainMessage{Type: raftpb.MsgApp, Term: 8, Index: 10, LogTerm: 1, Commit: 10}.pb())
 	c.until("it acknowledges", func() bool { return acks > 0 })
 }
 
@@ -154,22 +151,22 @@ func TestEntryAfterUnsyncedSnapshotCountsInVotes(t *testing.T) {
 	c := newCluster(t, 66, 3)
 	l, f, candidate := c.startShard()
 	c.filter = func(from, to shard.NodeID, e *envelope) bool {
-		return !e.isRaft() || e.msg.Type == raftpb.MsgSnap || (from != f.id && to != f.id)
+		return !e.isRaft() || e.msg.GetType() == raftpb.MsgSnap || (from != f.id && to != f.id)
 	}
 	c.put(5, "k=w")
 	f.env.stuck = "storage sync"
 	view, at := l.engine.NewSnapshot(), l.machine(5).Applied()
 	m := l.snapshotMessage(view, 5, shard.ReplicaID(f.id), at.Term)
-	if err := (&loopTransport{n: l, incarnation: l.incarnation}).stream(f.id, outgoing(&m, false, view)); err != nil {
+	if err := (&loopTransport{n: l, incarnation: l.incarnation}).stream(f.id, outgoing(m, false, view)); err != nil {
 		t.Fatal(err)
 	}
 	c.until("the snapshot is installed", func() bool { return f.machine(5).installs == 1 })
 	g := f.group(5)
-	g.pushMessage(incomingMessage{node: l.id, msg: raftpb.Message{Type: raftpb.MsgApp, From: uint64(l.id), To: uint64(f.id),
-		Term: at.Term, Index: at.Index, LogTerm: at.Term, Entries: []raftpb.Entry{{Index: at.Index + 1, Term: at.Term}}}})
+	g.pushMessage(incomingMessage{node: l.id, msg: plainMessage{Type: raftpb.MsgApp, From: uint64(l.id), To: uint64(f.id),
+		Term: at.Term, Index: at.Index, LogTerm: at.Term, Entries: []*raftpb.Entry{plainEntry{Index: at.Index + 1, Term: at.Term}.pb()}}.pb()})
 	c.until("the entry is appended", func() bool { return g.LastAppended() > at.Index })
-	g.pushMessage(incomingMessage{node: candidate.id, msg: raftpb.Message{Type: raftpb.MsgVote, From: uint64(candidate.id),
-		To: uint64(f.id), Term: at.Term + 1, Index: at.Index, LogTerm: at.Term, Context: []byte(transferContext)}})
+	g.pushMessage(incomingMessage{node: candidate.id, msg: plainMessage{Type: raftpb.MsgVote, From: uint64(candidate.id),
+		To: uint64(f.id), Term: at.Term + 1, Index: at.Index, LogTerm: at.Term, Context: []byte(transferContext)}.pb()})
 	c.until("the request is stepped", func() bool { return g.Term() > at.Term })
 	if vote := g.raft.BasicStatus().Vote; vote != 0 {
 		t.Fatalf("the replica votes for %d", vote)

@@ -134,11 +134,11 @@ func (g *Group) lacksCommitted(id shard.ReplicaID) bool {
 // is unapplied, and the leader does not repeat it. Writes would wait for an election timeout. So the order is stepped again
 // later, which is as safe as a duplicate from the network.
 func (g *Group) keepTakeOver(m *raftpb.Message) {
-	if m.Type != raftpb.MsgTimeoutNow {
+	if m.GetType() != raftpb.MsgTimeoutNow {
 		return
 	}
-	if st := g.raft.BasicStatus(); st.Term == m.Term && st.Applied < st.Commit {
-		g.takeOver = new(*m)
+	if st := g.raft.BasicStatus(); st.Term == m.GetTerm() && st.Applied < st.Commit {
+		g.takeOver = m
 	}
 }
 
@@ -156,8 +156,8 @@ func (g *Group) repeatTakeOver() {
 	}
 	m := g.takeOver
 	g.takeOver = nil
-	if m.Term == g.raft.BasicStatus().Term && g.mayAnswer(m) {
-		_ = g.raft.Step(*m) // an error means that the sender is not a member any more
+	if m.GetTerm() == g.raft.BasicStatus().Term && g.mayAnswer(m) {
+		_ = g.raft.Step(m) // an error means that the sender is not a member any more
 	}
 }
 

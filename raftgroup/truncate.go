@@ -75,17 +75,19 @@ func (g *Group) heldByAll() uint64 {
 // tellHeld adds to an append what heldByAll has found last, and to a heartbeat what it finds now. raft does not use
 // the field there.
 func (g *Group) tellHeld(m *raftpb.Message) {
-	if m.Type == raftpb.MsgApp {
-		m.RejectHint = g.held
-	} else if m.Type == raftpb.MsgHeartbeat {
-		m.RejectHint = g.heldByAll()
+	switch m.GetType() {
+	case raftpb.MsgHeartbeat:
+		g.heldByAll()
+		fallthrough
+	case raftpb.MsgApp:
+		m.RejectHint = &g.held // m is encoded before that changes
 	}
 }
 
 // learnHeld follows the processing of a message.
 func (g *Group) learnHeld(m *raftpb.Message) {
-	if m.Type == raftpb.MsgApp || (m.Type == raftpb.MsgHeartbeat && m.RejectHint > 0) {
-		g.held = m.RejectHint
+	if m.GetType() == raftpb.MsgApp || (m.GetType() == raftpb.MsgHeartbeat && m.GetRejectHint() > 0) {
+		g.held = m.GetRejectHint()
 		g.longLog.heldMax = max(g.longLog.heldMax, g.held)
 	}
 }

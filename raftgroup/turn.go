@@ -109,34 +109,35 @@ func (g *Group) stepMessages(mail *mail) {
 	for i := range mail.messages {
 		m := &mail.messages[i]
 		if m.released != 0 {
-			g.released(shard.ReplicaID(m.msg.From), m.released)
+			g.released(shard.ReplicaID(m.msg.GetFrom()), m.released)
 			continue
 		}
 		bytes += m.bytes
-		if !g.heardFrom(shard.ReplicaID(m.msg.From), m.node) {
+		if !g.heardFrom(shard.ReplicaID(m.msg.GetFrom()), m.node) {
 			continue
 		}
 		if g.hasForgotten(m) {
 			continue
 		}
-		g.removal.heardLeader(&m.msg)
+		g.removal.heardLeader(m.msg)
 		if g.awaitsSplit(m) {
 			continue
 		}
-		if isWork(m.msg.Type) {
+		if isWork(m.msg.GetType()) {
 			g.wakeUp()
 		}
-		if !g.mayAnswer(&m.msg) {
+		if !g.mayAnswer(m.msg) {
 			continue
 		}
-		if !g.ignores(&m.msg) {
+		round := takeRound(m.msg)
+		if !g.ignores(m.msg) {
 			_ = g.raft.Step(m.msg) // an error means that the sender is not a member here
 		}
-		g.promiseTo(&m.msg, m.node, m.epoch)
-		g.heardPromise(&m.msg, m.promised)
-		g.learnCommitted(&m.msg)
-		g.learnHeld(&m.msg)
-		g.keepTakeOver(&m.msg)
+		g.promiseTo(m.msg, m.node, m.epoch)
+		g.heardPromise(m.msg, m.promised, round)
+		g.learnCommitted(m.msg)
+		g.learnHeld(m.msg)
+		g.keepTakeOver(m.msg)
 	}
 	g.host.incomingBytes.Add(-bytes)
 }

@@ -141,7 +141,7 @@ func BenchmarkLogAppend(b *testing.B) {
 		index++
 		batch := e.NewBatch()
 		for _, l := range all {
-			l.Append(batch, []raftpb.Entry{{Index: index, Term: 1, Data: data}})
+			l.Append(batch, []*raftpb.Entry{{Index: new(index), Term: new(uint64(1)), Data: data}})
 			if entries, err := l.Entries(index, index+1, math.MaxUint64); err != nil || len(entries) != 1 {
 				b.Fatal(len(entries), err)
 			}

@@ -92,10 +92,10 @@ func NewJournal(e *Engine, lane int, budgetBytes int64) *Journal {
 func (j *Journal) Bytes() int64 { return j.previous.bytes + j.current.bytes }
 
 // Append is Log.Append, through the journal if that is possible and pays. entries is not empty.
-func (j *Journal) Append(b *Batch, l *Log, entries []raftpb.Entry) {
+func (j *Journal) Append(b *Batch, l *Log, entries []*raftpb.Entry) {
 	bytes := memoryOf(entries)
 	j.bypassBytes = max(j.bypassBytes-bytes, 0)
-	possible := entries[0].Index == l.last+1 && j.engine.gate.IsActive(clusterversion.V9)
+	possible := entries[0].GetIndex() == l.last+1 && j.engine.gate.IsActive(clusterversion.V9)
 	hasRoom := j.Bytes()+int64(len(b.shared.record)) < j.budget
 	if !possible || !hasRoom || j.draining || j.bypassBytes > 0 || bytes > journalAppendBytesMax {
 		l.Append(b, entries)
@@ -220,7 +220,7 @@ func (s *journalBatch) publish(u progressUpdate) { s.updates = append(s.updates,
 func (j *Journal) beginCommit(b *Batch) {
 	b.set(journalKey(j.lane, j.next), b.shared.record)
 	j.next++
-	bytes := int64(len(b.shared.record)) + b.shared.entries*entryOverhead
+	bytes := int64(len(b.shared.record)) + b.shared.entries*EntryOverhead
 	j.current.bytes += bytes
 	j.engine.entryCache.charge(bytes)
 	j.engine.progress.committing.RLock()

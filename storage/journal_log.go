@@ -31,13 +31,13 @@ const (
 )
 
 // extend adds entries to the journal that follow the last one.
-func (l *Log) extend(b *Batch, entries []raftpb.Entry) {
+func (l *Log) extend(b *Batch, entries []*raftpb.Entry) {
 	shared := l.shared.journal.in(b)
 	for i := range entries {
-		e := &entries[i]
-		putEntry(shared.record.AddEntry(l.shard, e.Index, entryLen(e)), e)
-		l.sizes.add(e.Index, entrySize(e.Data))
-		l.last, l.lastTerm = e.Index, e.Term
+		e := entries[i]
+		putEntry(shared.record.AddEntry(l.shard, e.GetIndex(), entryLen(e)), e)
+		l.sizes.add(e.GetIndex(), entrySize(e.Data))
+		l.last, l.lastTerm = e.GetIndex(), e.GetTerm()
 	}
 	shared.entries += int64(len(entries))
 	l.recent.extend(entries)
@@ -106,7 +106,7 @@ func (l *Log) recordUpTo(b *Batch, last uint64) {
 	}
 	entries, first := l.recent.slice(s.recordedLast+1, last+1)
 	for i := range entries {
-		b.setEntry(l.shard, &entries[i])
+		b.setEntry(l.shard, entries[i])
 	}
 	b.appended = append(b.appended, cachedRun{log: l, upTo: last, bytes: memoryOf(entries)})
 	l.recent.pin(first)

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"reflect"
 	"slices"
 	"sync"
 	"testing"
@@ -32,7 +31,7 @@ type journalStore struct {
 type modelReplica struct {
 	log     *Log
 	state   *ReplicaState
-	entries []raftpb.Entry // by index
+	entries []*raftpb.Entry // by index
 	term    uint64
 	held    uint64
 }
@@ -67,7 +66,7 @@ func (s *journalStore) append(b *Batch, r *modelReplica, first, count uint64, si
 
 func (s *journalStore) apply(b *Batch, r *modelReplica, index, held uint64) {
 	r.held = max(r.held, held)
-	r.state.setProgress(journal.Progress{Applied: index, AppliedTerm: r.entries[index].Term,
+	r.state.setProgress(journal.Progress{Applied: index, AppliedTerm: r.entries[index].GetTerm(),
 		LastRevision: shard.Revision(2 * index), Versions: 3 * index, Bytes: 4 * index})
 	s.j.BeginState(b, r.log, func() uint64 { return held })
 	b.PutReplicaState(r.log.shard, r.state)
@@ -116,8 +115,7 @@ func (s *journalStore) check(e *Engine) {
 			l = openLog(s, e, id, 1)
 		}
 		got, err := l.Entries(l.anchor+1, l.last+1, math.MaxUint64)
-		same := func(a, b raftpb.Entry) bool { return reflect.DeepEqual(a, b) }
-		if err != nil || l.anchor > r.held || l.anchorTerm != r.entries[l.anchor].Term || !slices.EqualFunc(got, r.entries[l.anchor+1:], same) {
+		if err != nil || l.anchor > r.held || l.anchorTerm != r.entries[l.anchor].GetTerm() || !sameEntries(got, r.entries[l.anchor+1:]) {
 			s.Fatalf("shard %d: log (%d, %d], %v; want the entries of (%d, %d]", id, l.anchor, l.last, err, r.held, r.last())
 		}
 	}
@@ -272,7 +270,7 @@ func TestDamagedJournalIsRefused(t *testing.T) {
 		}
 	}
 	entry := func(index, term uint64) func(*Batch) {
-		e := &raftpb.Entry{Term: term}
+		e := NewEntry(raftpb.EntryNormal, term, 0, nil)
 		return item(func(r *journal.Record) { putEntry(r.AddEntry(5, index, entryLen(e)), e) })
 	}
 	for name, damage := range map[string]func(*Batch){

@@ -12,7 +12,7 @@ import (
 )
 
 // Log is the raft log and hard state of one replica. It implements raft.Storage, except for
-// Snapshot. It is used on the group's turn only, and by its Journal between turns.
+// InitialState and Snapshot. It is used on the group's turn only, and by its Journal between turns.
 //
 // # The anchor
 //
@@ -41,8 +41,8 @@ type Log struct {
 	shard   shard.ID
 	replica shard.ReplicaID
 
-	hardState      raftpb.HardState // as last staged; Commit is at least the applied index
-	recordedCommit uint64           // commit index in the commit record
+	hardState      HardState // as last staged; Commit is at least the applied index
+	recordedCommit uint64    // commit index in the commit record
 
 	anchor, anchorTerm uint64
 	last, lastTerm     uint64
@@ -50,6 +50,9 @@ type Log struct {
 	recent             recentEntries // the only field that other goroutines use
 	shared             journalLog
 }
+
+// HardState is what a replica must remember of elections, and how far it knows its log to be committed.
+type HardState struct{ Term, Vote, Commit uint64 }
 
 // OpenLog opens the log of a replica. It is empty if the store has no records of the
 // replica. Term, vote and commit index of an older replica of the shard are ignored; those
@@ -174,15 +177,18 @@ func (l *Log) iterate(index uint64) (*pebble.Iterator, error) {
 	})
 }
 
-// InitialState returns the hard state. Its commit index is the larger one of the recorded
+// HardState returns the hard state. Its commit index is the larger one of the recorded
 // and the applied index.
-func (l *Log) InitialState() (raftpb.HardState, error) { return l.hardState, nil }
+func (l *Log) HardState() HardState { return l.hardState }
 
 // FirstIndex returns the index of the first entry, which may not exist yet.
 func (l *Log) FirstIndex() (uint64, error) { return l.anchor + 1, nil }
 
 // LastIndex returns the index of the last entry, or of the anchor if there is none.
 func (l *Log) LastIndex() (uint64, error) { return l.last, nil }
+
+// LastTerm returns the term at LastIndex.
+func (l *Log) LastTerm() uint64 { return l.lastTerm }
 
 // Term returns the term of the entry or anchor at i. It returns raft.ErrCompacted below the
 // anchor, and raft.ErrUnavailable above the last entry.
@@ -214,7 +220,7 @@ func (l *Log) Term(i uint64) (uint64, error) {
 // at least one. A compressed entry counts as if it were not. It returns raft.ErrCompacted if lo is
 // not above the anchor, and raft.ErrUnavailable if hi is beyond the last entry. The caller must
 // not modify the entries. They stay valid.
-func (l *Log) Entries(lo, hi, maxSize uint64) ([]raftpb.Entry, error) {
+func (l *Log) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	switch {
 	case lo <= l.anchor:
 		return nil, raft.ErrCompacted
@@ -238,7 +244,7 @@ func (l *Log) Entries(lo, hi, maxSize uint64) ([]raftpb.Entry, error) {
 		return entries, nil // maxSize was reached
 	}
 	for i := range cached {
-		if size += expandedSize(&cached[i]); size > maxSize {
+		if size += expandedSize(cached[i]); size > maxSize {
 			break
 		}
 		entries = append(entries, cached[i])
@@ -248,13 +254,13 @@ func (l *Log) Entries(lo, hi, maxSize uint64) ([]raftpb.Entry, error) {
 
 // readEntries reads the entries in [lo, hi) from the engine: at least one, and at most
 // maxSize bytes.
-func (l *Log) readEntries(lo, hi, maxSize uint64) (entries []raftpb.Entry, size uint64, err error) {
+func (l *Log) readEntries(lo, hi, maxSize uint64) (entries []*raftpb.Entry, size uint64, err error) {
 	it, err := l.iterate(lo)
 	if err != nil {
 		return nil, 0, err
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
-	entries = make([]raftpb.Entry, 0, min(hi-lo, 1024))
+	entries = make([]*raftpb.Entry, 0, min(hi-lo, 1024))
 	ok := it.First()
 	for i := lo; i < hi; i++ {
 		if !ok {
@@ -268,7 +274,7 @@ func (l *Log) readEntries(lo, hi, maxSize uint64) (entries []raftpb.Entry, size 
 			return nil, 0, malformed("entry %d is missing, found is %d", i, index)
 		}
 		entry := record.entry(index)
-		if size += expandedSize(&entry); size > maxSize && i > lo {
+		if size += expandedSize(entry); size > maxSize && i > lo {
 			return entries, size, nil
 		}
 		if len(entry.Data) > 0 {
@@ -295,10 +301,13 @@ func readEntry(it *pebble.Iterator) (uint64, entryRecord, error) {
 
 // limitSize returns the first entries whose sizes add up to at most maxSize, but at least
 // one, as raft demands.
-func limitSize(entries []raftpb.Entry, maxSize uint64) []raftpb.Entry {
+func limitSize(entries []*raftpb.Entry, maxSize uint64) []*raftpb.Entry {
+	if len(entries) == 1 {
+		return entries
+	}
 	var size uint64
 	for i := range entries {
-		if size += expandedSize(&entries[i]); size > maxSize && i > 0 {
+		if size += expandedSize(entries[i]); size > maxSize && i > 0 {
 			return entries[:i:i]
 		}
 	}

@@ -18,50 +18,50 @@ import (
 // evicted. Neither are those from index kept on (if not 0), which only a journal has.
 type recentEntries struct {
 	mu      sync.Mutex // the group's turn against evictions in favour of other logs
-	entries []raftpb.Entry
+	entries []*raftpb.Entry
 	removed int // number of elements of entries' array before its first
 	pinned  uint64
 	kept    uint64
 }
 
-// entryOverhead is the memory that an entry takes besides its data, in bytes.
-const entryOverhead = 64
+// EntryOverhead is the memory that an entry takes besides its data, in bytes.
+const EntryOverhead = 128
 
 // append adds and pins entries. They replace those that they overwrite. It returns their
 // size in memory.
-func (r *recentEntries) append(entries []raftpb.Entry) (bytes int64) {
-	first := entries[0].Index
+func (r *recentEntries) append(entries []*raftpb.Entry) (bytes int64) {
+	first := entries[0].GetIndex()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch n := len(r.entries); {
-	case n == 0 || first <= r.entries[0].Index:
-		r.entries, r.removed = append([]raftpb.Entry(nil), entries...), 0
-	case first == r.entries[n-1].Index+1:
+	case n == 0 || first <= r.entries[0].GetIndex():
+		r.entries, r.removed = append([]*raftpb.Entry(nil), entries...), 0
+	case first == r.entries[n-1].GetIndex()+1:
 		if n+len(entries) > cap(r.entries) {
 			r.removed = 0 // the append below moves to a new array
 		}
 		r.entries = append(r.entries, entries...)
 	default:
-		keep := first - r.entries[0].Index
+		keep := first - r.entries[0].GetIndex()
 		r.entries, r.removed = append(r.entries[:keep:keep], entries...), 0
 	}
 	r.pinLocked(first)
 	return memoryOf(entries)
 }
 
-func memoryOf(entries []raftpb.Entry) (bytes int64) {
+func memoryOf(entries []*raftpb.Entry) (bytes int64) {
 	for i := range entries {
-		bytes += int64(len(entries[i].Data)) + entryOverhead
+		bytes += int64(len(entries[i].Data)) + EntryOverhead
 	}
 	return bytes
 }
 
 // extend adds entries after the last one, and does not pin them.
-func (r *recentEntries) extend(entries []raftpb.Entry) {
+func (r *recentEntries) extend(entries []*raftpb.Entry) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if n := len(r.entries) + len(entries); n > cap(r.entries) {
-		r.entries, r.removed = append(make([]raftpb.Entry, 0, 2*n+6), r.entries...), 0
+		r.entries, r.removed = append(make([]*raftpb.Entry, 0, 2*n+6), r.entries...), 0
 	}
 	r.entries = append(r.entries, entries...)
 }
@@ -93,21 +93,21 @@ func (r *recentEntries) unpin() {
 func (r *recentEntries) term(i uint64) (uint64, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if len(r.entries) == 0 || i < r.entries[0].Index || i > r.entries[len(r.entries)-1].Index {
+	if len(r.entries) == 0 || i < r.entries[0].GetIndex() || i > r.entries[len(r.entries)-1].GetIndex() {
 		return 0, false
 	}
-	return r.entries[i-r.entries[0].Index].Term, true
+	return r.entries[i-r.entries[0].GetIndex()].GetTerm(), true
 }
 
 // slice returns the entries of [lo, hi) that are in memory, and the index of the first one.
 // If some are missing, they are the first ones.
-func (r *recentEntries) slice(lo, hi uint64) (entries []raftpb.Entry, from uint64) {
+func (r *recentEntries) slice(lo, hi uint64) (entries []*raftpb.Entry, from uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(r.entries) == 0 {
 		return nil, hi
 	}
-	first := r.entries[0].Index
+	first := r.entries[0].GetIndex()
 	if from = max(lo, first); from >= hi {
 		return nil, hi
 	}
@@ -136,10 +136,10 @@ func (r *recentEntries) evictTo(index uint64) {
 }
 
 func (r *recentEntries) removeTo(index uint64) {
-	if len(r.entries) == 0 || index < r.entries[0].Index {
+	if len(r.entries) == 0 || index < r.entries[0].GetIndex() {
 		return
 	}
-	n := int(min(index-r.entries[0].Index+1, uint64(len(r.entries))))
+	n := int(min(index-r.entries[0].GetIndex()+1, uint64(len(r.entries))))
 	r.entries = r.entries[n:]
 	r.removed += n
 	switch {
@@ -148,7 +148,7 @@ func (r *recentEntries) removeTo(index uint64) {
 	case r.removed > len(r.entries):
 		// The removed entries live as long as their array. Leave it when they are the
 		// larger part.
-		r.entries, r.removed = append([]raftpb.Entry(nil), r.entries...), 0
+		r.entries, r.removed = append([]*raftpb.Entry(nil), r.entries...), 0
 	}
 }
 

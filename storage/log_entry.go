@@ -2,8 +2,10 @@ package storage
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/storage/entrycompression"
@@ -35,15 +37,21 @@ var kindOfType = [...]entryKind{
 	raftpb.EntryConfChangeV2: entryConfChangeV2,
 }
 
+// NewEntry returns a raft entry. The numbers that its fields point to take no allocation of their own.
+func NewEntry(kind raftpb.EntryType, term, index uint64, data []byte) *raftpb.Entry {
+	memory := &struct {
+		raftpb.Entry
+		term, index uint64
+		kind        raftpb.EntryType
+	}{term: term, index: index, kind: kind}
+	e := &memory.Entry
+	e.Type, e.Term, e.Index, e.Data = &memory.kind, &memory.term, &memory.index, data
+	return e
+}
+
 // entry returns the record as a raft entry. Its Data aliases the record.
-func (r *entryRecord) entry(index uint64) raftpb.Entry {
-	e := raftpb.Entry{Index: index, Term: r.term}
-	switch r.kind {
-	case entryConfChange:
-		e.Type = raftpb.EntryConfChange
-	case entryConfChangeV2:
-		e.Type = raftpb.EntryConfChangeV2
-	}
+func (r *entryRecord) entry(index uint64) *raftpb.Entry {
+	e := NewEntry(raftpb.EntryType(slices.Index(kindOfType[:], r.kind)), r.term, index, nil)
 	if len(r.data) > 0 {
 		e.Data = r.data
 	}
@@ -54,17 +62,17 @@ func (r *entryRecord) entry(index uint64) raftpb.Entry {
 // of a replica that catches up.
 func entrySize(data []byte) int64 { return int64(logKeyLen + 4 + entrycompression.DecodedLen(data)) }
 
-// expandedSize is the raftpb size of an entry, plus what compression has saved.
+// expandedSize is the size of an entry as raft computes it, plus what compression has saved.
 func expandedSize(e *raftpb.Entry) uint64 {
-	return uint64(e.Size() + entrycompression.DecodedLen(e.Data) - len(e.Data))
+	return uint64(proto.Size(e) + entrycompression.DecodedLen(e.Data) - len(e.Data))
 }
 
-func entryLen(e *raftpb.Entry) int { return 1 + codec.UvarintLen(e.Term) + 1 + len(e.Data) }
+func entryLen(e *raftpb.Entry) int { return 1 + codec.UvarintLen(e.GetTerm()) + 1 + len(e.Data) }
 
 func putEntry(b []byte, e *raftpb.Entry) {
 	b[0] = recordFormat
-	n := 1 + binary.PutUvarint(b[1:], e.Term)
-	b[n] = byte(kindOfType[e.Type])
+	n := 1 + binary.PutUvarint(b[1:], e.GetTerm())
+	b[n] = byte(kindOfType[e.GetType()])
 	copy(b[n+1:], e.Data)
 }
 

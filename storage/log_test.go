@@ -5,22 +5,23 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"reflect"
+	"slices"
 	"sync"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 	"pgregory.net/rapid"
 
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-func entries(term, first, last uint64, size int) []raftpb.Entry {
-	var all []raftpb.Entry
+func entries(term, first, last uint64, size int) []*raftpb.Entry {
+	var all []*raftpb.Entry
 	for i := first; i <= last; i++ {
-		e := raftpb.Entry{Index: i, Term: term}
+		e := NewEntry(raftpb.EntryNormal, term, i, nil)
 		if size > 0 {
 			e.Data = make([]byte, size)
 			copy(e.Data, fmt.Sprintf("%d@%d", i, term))
@@ -28,6 +29,10 @@ func entries(term, first, last uint64, size int) []raftpb.Entry {
 		all = append(all, e)
 	}
 	return all
+}
+
+func sameEntries(a, b []*raftpb.Entry) bool {
+	return slices.EqualFunc(a, b, func(a, b *raftpb.Entry) bool { return proto.Equal(a, b) })
 }
 
 func openLog(t tester, e *Engine, id shard.ID, replica shard.ReplicaID) *Log {
@@ -58,9 +63,8 @@ func TestLogOfAnUninitializedReplica(t *testing.T) {
 	if _, err := l.Term(1); !errors.Is(err, raft.ErrUnavailable) {
 		t.Errorf("term of 1: %v", err)
 	}
-	hs, err := l.InitialState()
-	if !raft.IsEmptyHardState(hs) || err != nil {
-		t.Errorf("hard state %+v, %v", hs, err)
+	if hs := l.HardState(); hs != (HardState{}) {
+		t.Errorf("hard state %+v", hs)
 	}
 	// raft accepts it as a storage.
 	if _, err := raft.NewRawNode(&raft.Config{ID: 2, ElectionTick: 10, HeartbeatTick: 1, Storage: raftStorage{l},
@@ -72,20 +76,19 @@ func TestLogOfAnUninitializedReplica(t *testing.T) {
 // raftStorage adds the configuration and snapshots, which a group provides.
 type raftStorage struct{ *Log }
 
-func (s raftStorage) InitialState() (raftpb.HardState, raftpb.ConfState, error) {
-	hs, err := s.Log.InitialState()
-	return hs, raftpb.ConfState{}, err
+func (raftStorage) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
+	return &raftpb.HardState{}, &raftpb.ConfState{}, nil
 }
 
-func (s raftStorage) Snapshot() (raftpb.Snapshot, error) {
-	return raftpb.Snapshot{}, raft.ErrSnapshotTemporarilyUnavailable
+func (s raftStorage) Snapshot() (*raftpb.Snapshot, error) {
+	return &raftpb.Snapshot{}, raft.ErrSnapshotTemporarilyUnavailable
 }
 
 func TestLogOfTheFirstReplica(t *testing.T) {
 	e := open(t, Config{})
 	l := newLog(t, e, 3)
-	hs, _ := l.InitialState()
-	if hs != (raftpb.HardState{Term: 1, Commit: 10}) {
+	hs := l.HardState()
+	if hs != (HardState{Term: 1, Commit: 10}) {
 		t.Errorf("hard state %+v", hs)
 	}
 	first, _ := l.FirstIndex()
@@ -112,17 +115,17 @@ func TestLogCommitIsAtLeastApplied(t *testing.T) {
 	l := newLog(t, e, 3)
 	commit(t, e, func(b *Batch) {
 		l.Append(b, entries(2, 11, 20, 10))
-		l.SetHardState(b, raftpb.HardState{Term: 2, Vote: 1, Commit: 12})
+		l.SetHardState(b, HardState{Term: 2, Vote: 1, Commit: 12})
 		s := testState(3, shard.UserSpan())
 		s.Applied, s.AppliedTerm = 15, 2
 		b.PutReplicaState(3, s)
 	})
 	l = openLog(t, e, 3, 1)
-	if hs, _ := l.InitialState(); hs != (raftpb.HardState{Term: 2, Vote: 1, Commit: 15}) {
+	if hs := l.HardState(); hs != (HardState{Term: 2, Vote: 1, Commit: 15}) {
 		t.Errorf("hard state %+v", hs)
 	}
-	commit(t, e, func(b *Batch) { l.SetHardState(b, raftpb.HardState{Term: 2, Vote: 1, Commit: 18}) })
-	if hs, _ := openLog(t, e, 3, 1).InitialState(); hs.Commit != 18 {
+	commit(t, e, func(b *Batch) { l.SetHardState(b, HardState{Term: 2, Vote: 1, Commit: 18}) })
+	if hs := openLog(t, e, 3, 1).HardState(); hs.Commit != 18 {
 		t.Errorf("hard state %+v", hs)
 	}
 }
@@ -130,7 +133,7 @@ func TestLogCommitIsAtLeastApplied(t *testing.T) {
 func TestHardStateWritesWhatChanged(t *testing.T) {
 	e := open(t, Config{})
 	l := newLog(t, e, 3)
-	stage := func(hs raftpb.HardState) int {
+	stage := func(hs HardState) int {
 		b := e.NewBatch()
 		l.SetHardState(b, hs)
 		n := int(b.pebble.Count())
@@ -140,14 +143,14 @@ func TestHardStateWritesWhatChanged(t *testing.T) {
 		return n
 	}
 	for i, test := range []struct {
-		hs      raftpb.HardState
+		hs      HardState
 		records int
 	}{
-		{raftpb.HardState{}, 0},
-		{raftpb.HardState{Term: 2, Vote: 1, Commit: 11}, 2},
-		{raftpb.HardState{Term: 2, Vote: 1, Commit: 11}, 0},
-		{raftpb.HardState{Term: 2, Vote: 1, Commit: 12}, 1},
-		{raftpb.HardState{Term: 3, Vote: 0, Commit: 12}, 1},
+		{HardState{}, 0},
+		{HardState{Term: 2, Vote: 1, Commit: 11}, 2},
+		{HardState{Term: 2, Vote: 1, Commit: 11}, 0},
+		{HardState{Term: 2, Vote: 1, Commit: 12}, 1},
+		{HardState{Term: 3, Vote: 0, Commit: 12}, 1},
 	} {
 		if n := stage(test.hs); n != test.records {
 			t.Errorf("%d: %+v wrote %d records, want %d", i, test.hs, n, test.records)
@@ -160,13 +163,13 @@ func TestHardStateWritesWhatChanged(t *testing.T) {
 func TestReaddedReplicaForgetsTheOldVote(t *testing.T) {
 	e := open(t, Config{})
 	old := openLog(t, e, 3, 2)
-	commit(t, e, func(b *Batch) { old.SetHardState(b, raftpb.HardState{Term: 9, Vote: 5, Commit: 1}) })
+	commit(t, e, func(b *Batch) { old.SetHardState(b, HardState{Term: 9, Vote: 5, Commit: 1}) })
 	l := openLog(t, e, 3, 7)
-	if hs, _ := l.InitialState(); !raft.IsEmptyHardState(hs) {
+	if hs := l.HardState(); hs != (HardState{}) {
 		t.Errorf("replica 7 begins with the hard state %+v of replica 2", hs)
 	}
-	commit(t, e, func(b *Batch) { l.SetHardState(b, raftpb.HardState{Term: 4, Vote: 7}) })
-	if hs, _ := openLog(t, e, 3, 7).InitialState(); hs != (raftpb.HardState{Term: 4, Vote: 7}) {
+	commit(t, e, func(b *Batch) { l.SetHardState(b, HardState{Term: 4, Vote: 7}) })
+	if hs := openLog(t, e, 3, 7).HardState(); hs != (HardState{Term: 4, Vote: 7}) {
 		t.Errorf("replica 7 comes back with %+v", hs)
 	}
 	if _, err := e.OpenLog(3, 2); err == nil {
@@ -187,7 +190,7 @@ func TestAppendDeletesEverythingAboveItsLast(t *testing.T) {
 				t.Errorf("%s: last %d, term %d, %v", name, last, term, err)
 			}
 			all, err := l.Entries(11, 17, math.MaxUint64)
-			if err != nil || len(all) != 6 || all[3].Term != 2 || all[4].Term != 3 {
+			if err != nil || len(all) != 6 || all[3].GetTerm() != 2 || all[4].GetTerm() != 3 {
 				t.Errorf("%s: entries %v, %v", name, all, err)
 			}
 		}
@@ -202,9 +205,9 @@ func TestAppendDeletesEverythingAboveItsLast(t *testing.T) {
 func TestAppendRefusesGaps(t *testing.T) {
 	e := open(t, Config{})
 	l := newLog(t, e, 3)
-	for name, bad := range map[string][]raftpb.Entry{
+	for name, bad := range map[string][]*raftpb.Entry{
 		"at the anchor": entries(2, 10, 11, 0), "behind a gap": entries(2, 12, 12, 0),
-		"with a gap": {{Index: 11, Term: 2}, {Index: 13, Term: 2}},
+		"with a gap": {{Index: new(uint64(11)), Term: new(uint64(2))}, {Index: new(uint64(13)), Term: new(uint64(2))}},
 	} {
 		func() {
 			b := e.NewBatch()
@@ -298,7 +301,7 @@ func TestLogIsLikeRaftsMemoryStorage(t *testing.T) {
 		e.entryCache.budget = rapid.SampledFrom([]int64{0, 500, 1 << 20}).Draw(t, "cache")
 		l := newLog(t, e, 3)
 		model := raft.NewMemoryStorage()
-		model.ApplySnapshot(raftpb.Snapshot{Metadata: raftpb.SnapshotMetadata{Index: 10, Term: 1}})
+		model.ApplySnapshot(&raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: new(uint64(10)), Term: new(uint64(1))}})
 		term := uint64(1)
 		compare := func() {
 			first, _ := l.FirstIndex()
@@ -323,7 +326,7 @@ func TestLogIsLikeRaftsMemoryStorage(t *testing.T) {
 			maxSize := rapid.SampledFrom([]uint64{0, 1, 40, 100, 300, math.MaxUint64}).Draw(t, "size")
 			got, err := l.Entries(lo, hi, maxSize)
 			want, _ := model.Entries(lo, hi, maxSize)
-			if err != nil || !reflect.DeepEqual(got, want) {
+			if err != nil || !sameEntries(got, want) {
 				t.Fatalf("entries [%d, %d) of %d bytes are %v, %v, want %v", lo, hi, maxSize, got, err, want)
 			}
 		}
@@ -396,7 +399,7 @@ func TestEntriesStayValid(t *testing.T) {
 		}
 	})
 	l.Release()
-	if !reflect.DeepEqual(kept, want) {
+	if !sameEntries(kept, want) {
 		t.Errorf("entries that were handed out changed to %v", kept)
 	}
 }
@@ -412,7 +415,7 @@ func TestUncommittedEntriesAreNotEvicted(t *testing.T) {
 	l.Append(b, entries(3, 15, 16, 100))
 	commit(t, e, func(b *Batch) { other.Append(b, entries(2, 11, 11, 20_000)) })
 	got, err := l.Entries(11, 17, math.MaxUint64)
-	if err != nil || len(got) != 6 || got[4].Term != 3 || got[5].Term != 3 {
+	if err != nil || len(got) != 6 || got[4].GetTerm() != 3 || got[5].GetTerm() != 3 {
 		t.Errorf("before the commit the log holds %v, %v", got, err)
 	}
 	if err := e.Commit(b); err != nil {
@@ -480,7 +483,7 @@ func TestEntryCacheKeepsToItsBudget(t *testing.T) {
 	var cached int64
 	for _, l := range all {
 		for _, entry := range l.recent.entries {
-			cached += int64(len(entry.Data)) + entryOverhead
+			cached += int64(len(entry.Data)) + EntryOverhead
 		}
 		if c := cap(l.recent.entries); c > 600 {
 			t.Errorf("a log's cache holds an array of %d entries", c)

@@ -3,7 +3,6 @@ package storage
 import (
 	"fmt"
 
-	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kiloraft/kiloraft/shard"
@@ -28,12 +27,12 @@ const rangeDeleteBytes = 4 << 20
 // older leader must not survive there, or a restart could take them for the log's end.
 //
 // The log itself changes at once, so b must be committed before the group's turn ends. The
-// log keeps the entries' Data, which must not be modified.
-func (l *Log) Append(b *Batch, entries []raftpb.Entry) {
+// log keeps the entries, which must not be modified.
+func (l *Log) Append(b *Batch, entries []*raftpb.Entry) {
 	if len(entries) == 0 {
 		return
 	}
-	first, last := entries[0].Index, entries[len(entries)-1].Index
+	first, last := entries[0].GetIndex(), entries[len(entries)-1].GetIndex()
 	if first <= l.anchor || first > l.last+1 || last-first != uint64(len(entries)-1) {
 		panic(fmt.Sprintf("storage: shard %d: append of %d entries [%d, %d] to a log with anchor %d and last %d",
 			l.shard, len(entries), first, last, l.anchor, l.last))
@@ -45,20 +44,20 @@ func (l *Log) Append(b *Batch, entries []raftpb.Entry) {
 		l.sizes.truncateAbove(first - 1)
 	}
 	for i := range entries {
-		b.setEntry(l.shard, &entries[i])
-		l.sizes.add(entries[i].Index, entrySize(entries[i].Data))
+		b.setEntry(l.shard, entries[i])
+		l.sizes.add(entries[i].GetIndex(), entrySize(entries[i].Data))
 	}
 	if last < l.last {
 		b.deleteEntries(l.shard, last+1, l.last)
 	}
-	l.last, l.lastTerm = last, entries[len(entries)-1].Term
+	l.last, l.lastTerm = last, entries[len(entries)-1].GetTerm()
 	b.appended = append(b.appended, cachedRun{log: l, upTo: last, bytes: l.recent.append(entries)})
 }
 
 // SetHardState stages the vote record and the commit record if they have changed. An empty hard
 // state changes nothing.
-func (l *Log) SetHardState(b *Batch, hs raftpb.HardState) {
-	if raft.IsEmptyHardState(hs) {
+func (l *Log) SetHardState(b *Batch, hs HardState) {
+	if hs == (HardState{}) {
 		return
 	}
 	if hs.Term < l.hardState.Term {
@@ -71,7 +70,7 @@ func (l *Log) SetHardState(b *Batch, hs raftpb.HardState) {
 		b.putCommit(l.shard, commitState{Replica: l.replica, Commit: hs.Commit})
 		l.recordedCommit = hs.Commit
 	}
-	l.hardState = raftpb.HardState{Term: hs.Term, Vote: hs.Vote, Commit: max(hs.Commit, l.hardState.Commit)}
+	l.hardState = HardState{Term: hs.Term, Vote: hs.Vote, Commit: max(hs.Commit, l.hardState.Commit)}
 }
 
 // Fewer than RangeDeleteEntries entries are worth a tombstone each from truncationBytes on, and large ones from
@@ -147,7 +146,7 @@ func (b *Batch) putAnchor(id shard.ID, index, term uint64) {
 
 func (b *Batch) setEntry(id shard.ID, entry *raftpb.Entry) {
 	op := b.setDeferred(logKeyLen, entryLen(entry))
-	putLogKey(op.Key, id, entry.Index)
+	putLogKey(op.Key, id, entry.GetIndex())
 	putEntry(op.Value, entry)
 	must(op.Finish())
 }

@@ -40,9 +40,9 @@ func goldenRecords() []struct {
 		return append(b[:putVersionHeader(b, h)], value...)
 	}
 	attempt := shard.AttemptID{Counter: 300, Node: 4, Incarnation: 5}
-	entry := func(e raftpb.Entry) []byte {
-		b := make([]byte, entryLen(&e))
-		putEntry(b, &e)
+	entry := func(e *raftpb.Entry) []byte {
+		b := make([]byte, entryLen(e))
+		putEntry(b, e)
 		return b
 	}
 	return []struct {
@@ -68,9 +68,9 @@ func goldenRecords() []struct {
 		{"commit", recordKey(300, commitRecord), appendCommit(nil, commitState{Replica: 4, Commit: 1000})},
 		{"tombstone", recordKey(300, tombstoneRecord), appendTombstone(nil, Tombstone{NextReplica: 5})},
 		{"anchor", logKey(300, 10), appendAnchor(nil, 1)},
-		{"entry_normal", logKey(300, 1001), entry(raftpb.Entry{Index: 1001, Term: 500, Data: []byte("operation")})},
-		{"entry_conf_change", logKey(300, 1002), entry(raftpb.Entry{Index: 1002, Term: 500, Type: raftpb.EntryConfChange, Data: []byte("cc")})},
-		{"entry_conf_change_v2", logKey(300, 1003), entry(raftpb.Entry{Index: 1003, Term: 500, Type: raftpb.EntryConfChangeV2})},
+		{"entry_normal", logKey(300, 1001), entry(&raftpb.Entry{Index: new(uint64(1001)), Term: new(uint64(500)), Data: []byte("operation")})},
+		{"entry_conf_change", logKey(300, 1002), entry(&raftpb.Entry{Index: new(uint64(1002)), Term: new(uint64(500)), Type: raftpb.EntryConfChange.Enum(), Data: []byte("cc")})},
+		{"entry_conf_change_v2", logKey(300, 1003), entry(&raftpb.Entry{Index: new(uint64(1003)), Term: new(uint64(500)), Type: raftpb.EntryConfChangeV2.Enum()})},
 		{"version", appendVersionKey(nil, userKey("key\x00"), 123456),
 			version(VersionHeader{Op: shard.OpID{Session: 0x0102030405060708, Sequence: 300}, KeyMeta: shard.KeyMeta{CreateRevision: 123000, Version: 7}}, "value")},
 		{"version_leased", appendVersionKey(nil, userKey("key"), 123456),
@@ -170,7 +170,7 @@ func TestReplicas(t *testing.T) {
 	})
 	for _, id := range []shard.ID{2, 300} { // have voted, and have no state
 		l := openLog(t, e, id, 7)
-		commit(t, e, func(b *Batch) { l.SetHardState(b, raftpb.HardState{Term: 3, Vote: 2}) })
+		commit(t, e, func(b *Batch) { l.SetHardState(b, HardState{Term: 3, Vote: 2}) })
 	}
 	found, err := e.Replicas()
 	want := []ReplicaRecord{{1, 1, true}, {2, 7, false}, {300, 7, false}, {1 << 40, 4, true}}
@@ -288,8 +288,8 @@ func FuzzEntry(f *testing.F) {
 			return appendAnchor(b, r.term)
 		}
 		e := r.entry(1)
-		b = make([]byte, entryLen(&e))
-		putEntry(b, &e)
+		b = make([]byte, entryLen(e))
+		putEntry(b, e)
 		return b
 	}, golden("anchor"), golden("entry_normal"), golden("entry_conf_change"), golden("entry_conf_change_v2"))
 }

@@ -29,8 +29,8 @@ func populated(t *testing.T, e *Engine) {
 	for _, id := range []shard.ID{5, 6} {
 		l := openLog(t, e, id, 1)
 		commitSync(t, e, func(b *Batch) {
-			l.Append(b, []raftpb.Entry{{Index: 11, Term: 2, Data: []byte("x")}, {Index: 12, Term: 2}})
-			l.SetHardState(b, raftpb.HardState{Term: 2, Vote: 1, Commit: 11})
+			l.Append(b, []*raftpb.Entry{{Index: new(uint64(11)), Term: new(uint64(2)), Data: []byte("x")}, {Index: new(uint64(12)), Term: new(uint64(2))}})
+			l.SetHardState(b, HardState{Term: 2, Vote: 1, Commit: 11})
 		})
 	}
 }
@@ -53,7 +53,7 @@ func intact(t *testing.T, e *Engine) {
 		t.Errorf("tombstone %v, %v", found, err)
 	}
 	l := openLog(t, e, 5, 1)
-	if hs, _ := l.InitialState(); hs.Term != 2 || hs.Vote != 1 {
+	if hs := l.HardState(); hs.Term != 2 || hs.Vote != 1 {
 		t.Errorf("hard state %+v", hs)
 	}
 	if last, _ := l.LastIndex(); last != 12 {
@@ -83,7 +83,7 @@ func gone(t *testing.T, e *Engine, next shard.ReplicaID) {
 	}
 	// The next replica begins with nothing.
 	l := openLog(t, e, 5, next)
-	hs, _ := l.InitialState()
+	hs := l.HardState()
 	if last, _ := l.LastIndex(); last != 0 || hs.Term != 0 || hs.Vote != 0 || hs.Commit != 0 {
 		t.Errorf("the next replica finds a log up to %d and %+v", last, hs)
 	}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
-	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/shard"
@@ -328,8 +327,8 @@ func decodeTombstone(b []byte) (Tombstone, error) {
 
 // readHardState returns the hard state of a replica. Commit and term are at least those of
 // the applied index.
-func (e *Engine) readHardState(id shard.ID, replica shard.ReplicaID, applied, appliedTerm uint64) (raftpb.HardState, error) {
-	hs := raftpb.HardState{Commit: applied}
+func (e *Engine) readHardState(id shard.ID, replica shard.ReplicaID, applied, appliedTerm uint64) (HardState, error) {
+	hs := HardState{Commit: applied}
 	vote, found, err := readRecord(e.db, recordKey(id, voteRecord), decodeVote)
 	if err != nil {
 		return hs, err

@@ -13,7 +13,6 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kiloraft/kiloraft/internal/env/envtest"
 	"github.com/kiloraft/kiloraft/shard"
@@ -161,7 +160,7 @@ func prepareReceiver(t *testing.T, e *Engine, old shard.Span) {
 	}
 	l := openLog(t, e, testShard, 2)
 	commit(t, e, func(b *Batch) {
-		l.SetHardState(b, raftpb.HardState{Term: 3, Vote: 1})
+		l.SetHardState(b, HardState{Term: 3, Vote: 1})
 		if len(old.Start) > 0 {
 			l.Append(b, entries(2, 11, 600, 20))
 		}
@@ -215,7 +214,7 @@ func checkInstalled(t *testing.T, e *Engine, state *ReplicaState, rows, leftOver
 	if first != state.Applied+1 || last != state.Applied || term != state.AppliedTerm || err != nil {
 		t.Errorf("the log is [%d, %d], the anchor's term %d, %v", first, last, term, err)
 	}
-	if hs, _ := l.InitialState(); hs != (raftpb.HardState{Term: 3, Vote: 1, Commit: state.Applied}) {
+	if hs := l.HardState(); hs != (HardState{Term: 3, Vote: 1, Commit: state.Applied}) {
 		t.Errorf("the hard state is %+v: the installation touched term or vote", hs)
 	}
 }
@@ -232,7 +231,7 @@ func TestLogAfterReset(t *testing.T) {
 	for name, l := range map[string]*Log{"kept": kept, "opened": openLog(t, e, testShard, 2)} {
 		last, _ := l.LastIndex()
 		term, err := l.Term(50)
-		hs, _ := l.InitialState()
+		hs := l.HardState()
 		if last != 50 || term != 3 || err != nil || hs.Commit != 50 || l.Bytes() != 0 {
 			t.Errorf("%s: last %d, term %d, %v, hard state %+v, %d bytes", name, last, term, err, hs, l.Bytes())
 		}
@@ -462,7 +461,7 @@ func TestCrashDuringInstall(t *testing.T) {
 		oldRows := dump(t, e, shard.UserSpan())
 		i := receive(t, e, testShard, 2, chunks)
 		l := openLog(t, e, testShard, 2)
-		commit(t, e, func(b *Batch) { l.SetHardState(b, raftpb.HardState{Term: 8, Vote: 2}) })
+		commit(t, e, func(b *Batch) { l.SetHardState(b, HardState{Term: 8, Vote: 2}) })
 		if !inMemtable { // the ingest then does not touch the memtable, nor the WAL by itself
 			e.db.Flush()
 		}
@@ -484,7 +483,7 @@ func TestCrashDuringInstall(t *testing.T) {
 			}
 			l := openLog(t, c, testShard, 2)
 			last, _ := l.LastIndex()
-			hs, _ := l.InitialState()
+			hs := l.HardState()
 			switch s.Applied {
 			case 10:
 				olds++

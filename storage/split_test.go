@@ -25,7 +25,7 @@ func TestChildReplica(t *testing.T) {
 			t.Errorf("%+v, %v", records, err)
 		}
 		l := openLog(t, e, 9, 4)
-		hs, _ := l.InitialState()
+		hs := l.HardState()
 		last, _ := l.LastIndex()
 		term, _ := l.Term(last)
 		want := voteState{Term: firstTerm}

@@ -136,7 +136,7 @@ func planRecovery(e *storage.Engine, environment env.Env, r storage.ReplicaRecor
 		return Recovery{}, err
 	}
 	defer log.Release()
-	hs, _ := log.InitialState()
+	hs := log.HardState()
 	last, _ := log.LastIndex()
 	lastTerm, err := log.Term(last)
 	if err != nil {

@@ -2,6 +2,7 @@ package raftgrouptest
 
 import (
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/shard"
@@ -13,7 +14,7 @@ type Tail struct {
 	log     *storage.Log
 	term    uint64
 	next    uint64 // index
-	entries []raftpb.Entry
+	entries []*raftpb.Entry
 	err     error
 }
 
@@ -24,7 +25,7 @@ func NewTail(log *storage.Log, term uint64) *Tail {
 }
 
 func (t *Tail) add(kind raftpb.EntryType, data []byte) {
-	t.entries = append(t.entries, raftpb.Entry{Type: kind, Term: t.term, Index: t.next, Data: data})
+	t.entries = append(t.entries, storage.NewEntry(kind, t.term, t.next, data))
 	t.next++
 }
 
@@ -42,8 +43,8 @@ func (t *Tail) Operations(ops ...[]byte) {
 
 // Membership adds the entry of a membership change.
 func (t *Tail) Membership(m *shard.MembershipChange) {
-	cc := raftpb.ConfChangeV2{Context: shard.AppendMembershipChange(nil, m)}
-	data, err := cc.Marshal()
+	cc := &raftpb.ConfChangeV2{Context: shard.AppendMembershipChange(nil, m)}
+	data, err := proto.Marshal(cc)
 	if err != nil && t.err == nil {
 		t.err = err
 	}
@@ -55,6 +56,6 @@ func (t *Tail) Stage(b *storage.Batch, commit uint64) error {
 	if len(t.entries) > 0 {
 		t.log.Append(b, t.entries)
 	}
-	t.log.SetHardState(b, raftpb.HardState{Term: t.term, Commit: commit})
+	t.log.SetHardState(b, storage.HardState{Term: t.term, Commit: commit})
 	return t.err
 }

@@ -12,17 +12,7 @@
 // It adds no route to http.DefaultServeMux. Its libraries do in every program that links them: gRPC adds
 // /debug/requests and /debug/events, and Prometheus' client /debug/vars.
 //
-// A program cannot also link etcd's server: that of 3.7 needs another release of raft, and has the same protobuf names.
+// A program cannot also link etcd's server, which has the same protobuf names. It can link Kubernetes' libraries.
 //
 // For a node of a larger cluster, or one with certificates, run `kiloraft start`.
-//
-// # Beside Kubernetes' libraries
-//
-// The store needs raft 3.6, which takes a quarter of 3.7's CPU for a commit. k8s.io/apiserver 0.37 selects 3.7,
-// although only its test helpers link it, and then this package does not compile. Add this line to the program's
-// go.mod:
-//
-//	replace go.etcd.io/raft/v3 => go.etcd.io/raft/v3 v3.6.0
-//
-// Package client does not link raft, and needs no such line.
 package embedded

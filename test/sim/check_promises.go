@@ -101,11 +101,7 @@ func (ck *Checker) checkPromises(node string, e *storage.Engine) {
 }
 
 func (ck *Checker) checkReplicaPromises(node string, r storage.ReplicaRecord, log *storage.Log) {
-	hs, err := log.InitialState()
-	if err != nil {
-		ck.Fail("%s: hard state of shard %d: %v", node, r.Shard, err)
-		return
-	}
+	hs := log.HardState()
 	m := replicaKey{r.Shard, r.Replica}
 	last, _ := log.LastIndex()
 	p := ck.promises.last[m]

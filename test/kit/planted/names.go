@@ -116,6 +116,7 @@ const (
 	FollowerSleepsUnsupported   Bug = "follower sleeps without support"
 	SleepWithoutRound           Bug = "sleep without a round"
 	EndOfSupportUnnoticed       Bug = "end of support wakes nobody"
+	RoundConfirmsReads          Bug = "sleep-reads: raft gets the answer to a round"
 	SleeperNeverAsks            Bug = "who sleeps never asks"
 	ClockAdvancedLate           Bug = "steady-clock: read before it is advanced"
 	ClockCountsStall            Bug = "steady-stall: the clock passes its deadline"
