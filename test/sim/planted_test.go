@@ -77,7 +77,7 @@ var plantedBugs = []struct {
 	{planted.ScanAtShardsNewest, 20, "revisions follow real time", "do not follow real time", "", ""},
 	{planted.ReadAtRevisionNotKnown, 3, "a read at R repeats", "which was never allocated", "", "ReadsOfTheFuture"},
 	{planted.ReadIndexBySuccessor, 3, "revisions follow real time", "do not follow real time", "", "DeposedMetaLeaderAllocates"},
-	{planted.RoundConfirmsReads, 3, "sleep never confirms a read", "XXX", "", ""},
+	{planted.RoundConfirmsReads, 3, "sleep never confirms a read", "raft has panicked", "", ""},
 	{planted.GCThresholdIgnoredByReads, 10, "a read at R repeats", "contradicts the logs", "", ""},
 	{planted.StaleStreamNotDropped, 4, "no write takes effect twice", "took effect twice|another result than the first|after a marked attempt changed nothing", "", "NewStreamOvertakesStalledOne"},
 	{planted.StaleRevisionApplied, 2, "revisions increase in a log", "revision", "", "StaleRevisionInTheLog"},

@@ -426,7 +426,7 @@ func Bugs() []Bug {
 		PinnedErased, PinnedInstalls, AbsorbedDeletesData, NoTakeOver, TakeOverLeaks, EraseBeforeInstall,
 		TombstoneNotWritten, RemovalNotAnnounced, VoterRemovedAtOnce, CommitNotTold,
 		SplitOverwritesVote, ChildBelowLastRevision, GCThresholdNotCopied, SplitIgnoresTombstone, ChildIDNotReserved, ChildSpanNotReserved,
-		SupportCountedFromAnswer, NoMarginForDrift, EndedEpochExtended, NoSilenceAfterStart, VoteInSpiteOfPromise, LeaseByOneHalf, LeaseAfterTransfer, NoTermAfterTransfer, NoRelease, FollowerSleepsUnsupported, SleepWithoutRound, EndOfSupportUnnoticed, SleeperNeverAsks,
+		SupportCountedFromAnswer, NoMarginForDrift, EndedEpochExtended, NoSilenceAfterStart, VoteInSpiteOfPromise, LeaseByOneHalf, LeaseAfterTransfer, NoTermAfterTransfer, NoRelease, FollowerSleepsUnsupported, SleepWithoutRound, EndOfSupportUnnoticed, RoundConfirmsReads, SleeperNeverAsks,
 		RefusalEndsLease, TimeoutEndsLease, LeaseShortened, LeaseAboveDuration, ReadsRelyOnSupport,
 		SupportedLeaderReads, SupportedLeaderSettled, LeaseCountedFromAnswer,
 		SuspectedAlone, SuspectedInOutage, ImpatientLeader,
