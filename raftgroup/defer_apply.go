@@ -6,6 +6,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/kiloraft/kiloraft/storage"
 	"github.com/kiloraft/kiloraft/storage/entrycompression"
 )
 
@@ -62,7 +63,7 @@ func (g *Group) addCommitted(entries []*raftpb.Entry) {
 	}
 	bytes := int64(0)
 	for _, e := range entries {
-		bytes += int64(entrycompression.DecodedLen(e.Data)) + proposalOverhead
+		bytes += int64(entrycompression.DecodedLen(e.Data)) + storage.EntryOverhead
 		c.urgent = c.urgent || !g.mayWait(e)
 	}
 	c.bytes += bytes

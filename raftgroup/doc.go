@@ -88,7 +88,7 @@
 //     while this replica leads and has applied an entry of its term (read.go). A lease confirms it only if the read or
 //     the node trusts the clock.
 //   - Sleep never confirms a read: raft gets no context of a heartbeat that it has not made (sleep_round.go).
-//   - A message or an entry that raft has got is neither changed nor reused (message_fields.go).
+//   - A message or an entry that raft has got never changes (message_fields.go).
 //   - While a leader has a lease, no leader of a later term is elected. This relies on clocks that run
 //     at most 8 % fast or slow, and on nothing else about time (support.go). Neither a refused connection nor
 //     the election timeout shortens a lease that was granted (suspicion.go).

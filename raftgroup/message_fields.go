@@ -5,8 +5,8 @@ import "go.etcd.io/raft/v3/raftpb"
 // The numbers in raft's messages and entries are pointers. raft keeps the pointers that it is given: an answer points to
 // the sender's ID in the request, and its log, its messages and storage.Log share their entries.
 //
-// Invariant: nothing is written through such a pointer, and a message or an entry that raft has got is neither changed
-// nor reused. A message of a Ready belongs to the group, which may let one of its fields point elsewhere.
+// Invariant: a message or an entry that raft has got never changes, and so its memory is not used for another one. A
+// message of a Ready belongs to the group, which may let one of its fields point elsewhere, but writes through none.
 
 // messageFields are the numbers of a message.
 type messageFields struct {

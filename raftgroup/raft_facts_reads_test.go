@@ -15,13 +15,14 @@ import (
 // Further facts, as in raft_facts_test.go: about the contexts of heartbeats, and about pointers.
 
 // factLeader returns replica 1 as the leader of term 6, with replica 2 as a second voter. Entry 11 is committed.
-func factLeader(t *testing.T) *raft.RawNode {
-	t.Helper()
-	st := factStorage(t, 5, 10, 1)
-	rn := factNode(t, 1, st, 10)
-	lead(t, rn, st)
+func factLeader(t *testing.T) *raft.RawNode { return factLeaderOn(t, factStorage(t, 5, 10, 1)) }
+
+// finishWrites answers all that raft asks of its storage, and returns the reads that it confirms meanwhile.
+func finishWrites(rn *raft.RawNode, st *raft.MemoryStorage) (confirmed []raft.ReadState) {
 	for rn.HasReady() {
-		for _, m := range rn.Ready().Messages {
+		rd := rn.Ready()
+		confirmed = append(confirmed, rd.ReadStates...)
+		for _, m := range rd.Messages {
 			if m.GetType() == raftpb.MsgStorageAppend {
 				_ = st.Append(m.Entries)
 			}
@@ -30,6 +31,14 @@ func factLeader(t *testing.T) *raft.RawNode {
 			}
 		}
 	}
+	return confirmed
+}
+
+func factLeaderOn(t *testing.T, st *raft.MemoryStorage) *raft.RawNode {
+	t.Helper()
+	rn := factNode(t, 1, st, 10)
+	lead(t, rn, st)
+	finishWrites(rn, st)
 	rn.ApplyConfChange(&raftpb.ConfChangeV2{Changes: []*raftpb.ConfChangeSingle{{NodeId: new(uint64(2))}}})
 	_ = rn.Step(plainMessage{Type: raftpb.MsgAppResp, From: 2, To: 1, Term: 6, Index: 11}.pb())
 	_ = rn.Ready()
@@ -91,6 +100,37 @@ func TestFactEarlierTermConfirmsNoRead(t *testing.T) {
 	answer.Term = new(uint64(5))
 	_ = rn.Step(answer)
 	if states := rn.Ready().ReadStates; len(states) > 0 {
+		t.Errorf("read states %v", states)
+	}
+}
+
+// A change of term drops reads, and raft reports nothing. It also forgets who has answered which count.
+func TestFactNewTermForgetsReadsAndAnswers(t *testing.T) {
+	st := factStorage(t, 5, 10, 1)
+	rn := factLeaderOn(t, st)
+	first := binary.LittleEndian.AppendUint64(nil, 1)
+	step := func(m plainMessage) []raft.ReadState {
+		m.From, m.To = 2, 1
+		_ = rn.Step(m.pb())
+		return finishWrites(rn, st)
+	}
+	rn.ReadIndex([]byte("confirmed"))
+	if states := step(plainMessage{Type: raftpb.MsgHeartbeatResp, Term: 6, Context: first}); len(states) != 1 {
+		t.Fatalf("read states %v", states)
+	}
+	rn.ReadIndex([]byte("dropped"))
+	states := step(plainMessage{Type: raftpb.MsgHeartbeat, Term: 7})
+	for _, m := range []plainMessage{{Type: raftpb.MsgTimeoutNow, Term: 7}, {Type: raftpb.MsgVoteResp, Term: 8},
+		{Type: raftpb.MsgAppResp, Term: 8, Index: 12}} {
+		states = append(states, step(m)...)
+	}
+	rn.ReadIndex([]byte("new"))
+	states = append(states, step(plainMessage{Type: raftpb.MsgHeartbeatResp, Term: 8, Context: make([]byte, 8)})...)
+	if len(states) > 0 {
+		t.Errorf("confirmed without an answer: %v", states)
+	}
+	states = step(plainMessage{Type: raftpb.MsgHeartbeatResp, Term: 8, Context: first})
+	if len(states) != 1 || string(states[0].RequestCtx) != "new" {
 		t.Errorf("read states %v", states)
 	}
 }

@@ -241,19 +241,3 @@ func TestFactLeaderAppendsLeaveAtOnce(t *testing.T) {
 		t.Errorf("now %v, after the sync %v", now, later)
 	}
 }
-
-// A change of term drops reads, and raft reports nothing.
-func TestFactResetForgetsReads(t *testing.T) {
-	st := factStorage(t, 5, 10, 1)
-	rn := factNode(t, 1, st, 10)
-	lead(t, rn, st)
-	rn.ApplyConfChange(&raftpb.ConfChangeV2{Changes: []*raftpb.ConfChangeSingle{{Type: raftpb.ConfChangeAddNode.Enum(), NodeId: new(uint64(2))}}})
-	_ = rn.Ready()
-	rn.ReadIndex([]byte("r"))
-	_ = rn.Step(plainMessage{Type: raftpb.MsgHeartbeat, From: 2, To: 1, Term: 9}.pb())
-	for rn.HasReady() {
-		if rd := rn.Ready(); len(rd.ReadStates) > 0 {
-			t.Errorf("read states %v", rd.ReadStates)
-		}
-	}
-}

@@ -19,6 +19,8 @@ type raftNode struct {
 	instance  uint64            // number of the RawNode; responses to an earlier one are dropped
 	hardState storage.HardState // term and vote as last staged
 	commit    uint64            // commit index at the last Ready
+	// applyResponse is the response of raft's last MsgStorageApply, until it is stepped.
+	applyResponse *raftpb.Message
 	// probing is false while this replica leads and knows the logs of all its followers.
 	probing bool
 	// preCandidate is whether this replica asked for pre-votes at the last tick.
@@ -43,8 +45,11 @@ func (n *raftNode) BasicStatus() raftStatus {
 
 // applied tells raft that committed entries, which it has handed out, need no more work.
 func (n *raftNode) applied(entries []*raftpb.Entry) {
-	m := newMessage(messageFields{kind: raftpb.MsgStorageApplyResp, from: raft.LocalApplyThread})
-	m.Entries = entries
+	m := n.applyResponse
+	if m == nil { // a dry run has divided the entries
+		m = newMessage(messageFields{kind: raftpb.MsgStorageApplyResp, from: raft.LocalApplyThread})
+	}
+	m.Entries, n.applyResponse = entries, nil
 	_ = n.Step(m)
 }
 

@@ -44,8 +44,8 @@ func (g *Group) Confirm(r ReadRequest) error {
 //
 // A deposed leader's ReadIndex must not be confirmed by its successor. So a ReadIndex is
 // requested only while this replica leads and has applied an entry of its term. Neither
-// MsgReadIndex nor its response is accepted from the network. And raft gets no answer to a heartbeat with a context
-// that is not its own (sleep_round.go).
+// MsgReadIndex nor its response is accepted from the network. And raft gets no context of a heartbeat
+// that it has not made (sleep_round.go).
 type reads struct {
 	g         *Group
 	waiting   []ReadRequest

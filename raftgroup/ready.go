@@ -26,6 +26,7 @@ func (g *Group) takeReady(r *round) {
 	advanced := commit > g.raft.commit
 	g.raft.commit = commit
 	if last := len(rd.Messages) - 1; len(rd.CommittedEntries) > 0 { // the last message has them
+		g.raft.applyResponse = rd.Messages[last].Responses[0]
 		g.addCommitted(rd.CommittedEntries)
 		rd.Messages = rd.Messages[:last]
 	}

@@ -161,7 +161,7 @@ func (g *Group) noteHeartbeats(messages []incomingMessage) {
 	}
 	for i := range messages {
 		if m := messages[i].msg; m.GetType() == raftpb.MsgHeartbeat {
-			s.mustApply, s.maySleep = true, isRound(m.Context)
+			s.mustApply, s.maySleep = true, s.maySleep || isRound(m.Context)
 		}
 	}
 }

@@ -19,7 +19,8 @@ import (
 type recentEntries struct {
 	mu      sync.Mutex // the group's turn against evictions in favour of other logs
 	entries []*raftpb.Entry
-	removed int // number of elements of entries' array before its first
+	first   uint64 // the index of entries[0], whose memory is rarely in a processor's cache
+	removed int    // number of elements of entries' array before its first
 	pinned  uint64
 	kept    uint64
 }
@@ -34,15 +35,15 @@ func (r *recentEntries) append(entries []*raftpb.Entry) (bytes int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch n := len(r.entries); {
-	case n == 0 || first <= r.entries[0].GetIndex():
-		r.entries, r.removed = append([]*raftpb.Entry(nil), entries...), 0
-	case first == r.entries[n-1].GetIndex()+1:
+	case n == 0 || first <= r.first:
+		r.entries, r.first, r.removed = append([]*raftpb.Entry(nil), entries...), first, 0
+	case first == r.first+uint64(n):
 		if n+len(entries) > cap(r.entries) {
 			r.removed = 0 // the append below moves to a new array
 		}
 		r.entries = append(r.entries, entries...)
 	default:
-		keep := first - r.entries[0].GetIndex()
+		keep := first - r.first
 		r.entries, r.removed = append(r.entries[:keep:keep], entries...), 0
 	}
 	r.pinLocked(first)
@@ -60,6 +61,9 @@ func memoryOf(entries []*raftpb.Entry) (bytes int64) {
 func (r *recentEntries) extend(entries []*raftpb.Entry) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if len(r.entries) == 0 {
+		r.first = entries[0].GetIndex()
+	}
 	if n := len(r.entries) + len(entries); n > cap(r.entries) {
 		r.entries, r.removed = append(make([]*raftpb.Entry, 0, 2*n+6), r.entries...), 0
 	}
@@ -93,10 +97,10 @@ func (r *recentEntries) unpin() {
 func (r *recentEntries) term(i uint64) (uint64, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if len(r.entries) == 0 || i < r.entries[0].GetIndex() || i > r.entries[len(r.entries)-1].GetIndex() {
+	if len(r.entries) == 0 || i < r.first || i >= r.first+uint64(len(r.entries)) {
 		return 0, false
 	}
-	return r.entries[i-r.entries[0].GetIndex()].GetTerm(), true
+	return r.entries[i-r.first].GetTerm(), true
 }
 
 // slice returns the entries of [lo, hi) that are in memory, and the index of the first one.
@@ -107,11 +111,10 @@ func (r *recentEntries) slice(lo, hi uint64) (entries []*raftpb.Entry, from uint
 	if len(r.entries) == 0 {
 		return nil, hi
 	}
-	first := r.entries[0].GetIndex()
-	if from = max(lo, first); from >= hi {
+	if from = max(lo, r.first); from >= hi {
 		return nil, hi
 	}
-	i, j := from-first, hi-first
+	i, j := from-r.first, hi-r.first
 	return r.entries[i:j:j], from
 }
 
@@ -136,11 +139,12 @@ func (r *recentEntries) evictTo(index uint64) {
 }
 
 func (r *recentEntries) removeTo(index uint64) {
-	if len(r.entries) == 0 || index < r.entries[0].GetIndex() {
+	if len(r.entries) == 0 || index < r.first {
 		return
 	}
-	n := int(min(index-r.entries[0].GetIndex()+1, uint64(len(r.entries))))
+	n := int(min(index-r.first+1, uint64(len(r.entries))))
 	r.entries = r.entries[n:]
+	r.first += uint64(n)
 	r.removed += n
 	switch {
 	case len(r.entries) == 0:
