@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"reflect"
 
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/replica/machine"
@@ -123,7 +124,12 @@ func (a *applier) print(what string, res *raftgroup.Result) error {
 	}
 	var detail, child []byte
 	if result, ok := res.Detail.(*shard.Result); ok {
-		detail = shard.AppendResponse(nil, &shard.Response{Result: *result})
+		response := shard.Response{Result: *result}
+		// No result is stored, and a node leaves this field out of its responses while an earlier release may read them.
+		if failedKey := reflect.ValueOf(&response.Result).Elem().FieldByName("FailedKey"); failedKey.IsValid() {
+			failedKey.SetZero()
+		}
+		detail = shard.AppendResponse(nil, &response)
 	} else if res.Detail != nil {
 		detail = fmt.Append(nil, res.Detail)
 	}
