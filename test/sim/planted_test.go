@@ -83,7 +83,7 @@ var plantedBugs = []struct {
 	{planted.StaleRevisionApplied, 2, "revisions increase in a log", "revision", "", "StaleRevisionInTheLog"},
 	{planted.ProposedInLaterTerm, 8, "no write takes effect twice", "took effect twice|another result than the first|after a marked attempt changed nothing", "", "LateAttemptInALaterTerm"},
 	{planted.TombstoneCollectedFirst, 10, "content is what the log says", "is visible at the GC threshold|has an unexpected result|differs from its leader's|has different content", "has result revision|CreateRevision|are left to delete|" + wrongCount, ""},
-	{planted.NoMarkerForNoOp, 20, "a retry is told the same", "after a marked attempt changed nothing", "is missing|another result than the first|none of the", "ReplacedClientsResume"},
+	{planted.NoMarkerForNoOp, 20, "a retry is told the same", "after a marked attempt changed nothing", "is missing|another result than the first|none of the|failed at revision 0", "ReplacedClientsResume"},
 	{planted.TombstoneNotWritten, 10, "a removed replica never acts again", "which was removed from", "", "ReplicasMoveUnderLoad"},
 	{planted.RemovalNotAnnounced, 10, "everything converges once healed", "not converged", "", "RemovedWhileAway"},
 	{planted.VoterRemovedAtOnce, 10, "a voter is demoted first", "a voter is demoted first", "", "ReplicasMoveUnderLoad"},
