@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -87,6 +88,23 @@ func TestSettingsOverGRPC(t *testing.T) {
 	}
 	if s := list(); s["kv.retention"].GetValue() != "5s" || s["kv.drop_rate"].GetSet() {
 		t.Errorf("after refused changes: %v", s)
+	}
+}
+
+// TestPlacementFollowsItsSwitchesAtOnce: a node that is added right after such a change must get no replicas.
+func TestPlacementFollowsItsSwitchesAtOnce(t *testing.T) {
+	t.Parallel()
+	conn := startServerWith(t, 1, func(*Config) {})
+	for name, read := range map[string]func(*pb.PlacementReport) bool{
+		"placement.paused": (*pb.PlacementReport).GetPaused, "placement.rebalance": (*pb.PlacementReport).GetRebalance,
+	} {
+		for _, want := range []bool{true, false} {
+			succeed(pb.NewAdminClient(conn).SetSetting(t.Context(), &pb.SetSettingRequest{Name: name, Value: strconv.FormatBool(want)}))
+			report := succeed(pb.NewPeerClient(conn).NodeReport(t.Context(), &pb.NodeReportRequest{Placement: true})).Placement
+			if report == nil || read(report) != want {
+				t.Errorf("%s was set to %v, but placement reports %v", name, want, report)
+			}
+		}
 	}
 }
 

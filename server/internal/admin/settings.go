@@ -41,6 +41,8 @@ func (s *Service) SetSetting(ctx context.Context, q *pb.SetSettingRequest) (*pb.
 	switch v.Name {
 	case catalog.PlacementPaused:
 		s.awaitPlacement(ctx, func(c *clusterView) bool { return c.placement().Paused == (v.Value != 0) })
+	case catalog.PlacementRebalance:
+		s.awaitPlacement(ctx, func(c *clusterView) bool { return c.placement().Rebalance == (v.Value != 0) })
 	case catalog.PlacementReplicas:
 		s.awaitPlacement(ctx, func(c *clusterView) bool { return c.replicasSetting() == int(v.Value) })
 	}
@@ -50,8 +52,8 @@ func (s *Service) SetSetting(ctx context.Context, q *pb.SetSettingRequest) (*pb.
 // applyTimeout bounds awaitPlacement. Without a leader of the meta shard placement does nothing anyway.
 const applyTimeout = 5 * time.Second
 
-// awaitPlacement waits until placement has applied a setting. Otherwise somebody who pauses it, and then adds
-// a node, could find replicas there. And a status could be healthy by the former number of replicas.
+// awaitPlacement waits until placement has applied a setting. Otherwise somebody who pauses it or stops rebalancing,
+// and then adds a node, could find replicas there. And a status could be healthy by the former number of replicas.
 func (s *Service) awaitPlacement(ctx context.Context, applied func(*clusterView) bool) {
 	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 	defer cancel()
