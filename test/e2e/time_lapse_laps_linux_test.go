@@ -144,6 +144,9 @@ func (c *agingCluster) visitWithEtcd(ctx context.Context, p *process) string {
 	c.check(err)
 	defer cl.Close()
 	c.useEtcd(ctx, cl)
+	// A command that waits long probes its node with this method, whose first call adds metric series.
+	_, err = cl.AuthStatus(ctx)
+	c.check(err)
 	login, err := cl.Authenticate(ctx, "root", lapPassword)
 	c.check(err)
 	return login.Token

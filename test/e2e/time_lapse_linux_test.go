@@ -54,6 +54,7 @@ const largeObjectBytes = 1 << 20
 type footprint struct {
 	amounts map[resource]int64
 	heap    map[string]int64 // the bytes of liveHeap, by the function that has allocated them
+	series  []string         // the names and labels of metricSeries
 }
 
 // TestTimeLapse packs the events of a long uptime into laps, and fails if a node uses more after them than before.
@@ -115,7 +116,7 @@ func (f *footprint) resources() []resource {
 	return slices.SortedFunc(maps.Keys(f.amounts), func(a, b resource) int { return cmp.Compare(a.name, b.name) })
 }
 
-// comparison returns a table of all resources, and the functions whose heap has grown most.
+// comparison returns a table of all resources, the functions whose heap has grown most, and the new metric series.
 func (f *footprint) comparison(before *footprint) string {
 	var table strings.Builder
 	for _, r := range f.resources() {
@@ -126,6 +127,11 @@ func (f *footprint) comparison(before *footprint) string {
 	for _, function := range ranked[:min(len(ranked), 5)] {
 		fmt.Fprintf(&table, "%+6d KiB %s\n", growth(function)>>10, function)
 	}
+	for _, series := range f.series {
+		if !slices.Contains(before.series, series) {
+			fmt.Fprintln(&table, "new series:", series)
+		}
+	}
 	return table.String()
 }
 
@@ -135,7 +141,8 @@ func (c *agingCluster) measureRunning(footprints map[*process]*footprint) {
 		metrics := string(c.page(p, "/metrics"))
 		f.amounts[goroutines] = c.numberAfter("go_goroutines", metrics)
 		f.amounts[descriptors] = c.numberAfter("process_open_fds", metrics)
-		f.amounts[metricSeries] = int64(len(regexp.MustCompile(`(?m)^\w`).FindAllString(metrics, -1)))
+		f.series = regexp.MustCompile(`(?m)^\w+(\{.*\})?`).FindAllString(metrics, -1)
+		f.amounts[metricSeries] = int64(len(f.series))
 		c.measureStore(p, f)
 	}
 }
