@@ -134,6 +134,15 @@ func (c *cluster) shardList() (all []localcluster.Shard) {
 	return all
 }
 
+// slowDownSnapshots returns when all nodes, which must be running, send snapshots at 1 MiB per second.
+func (c *cluster) slowDownSnapshots() {
+	c.t.Helper()
+	c.mustRun(nil, "settings", "set", "snapshot.rate", "1MiB")
+	for _, p := range c.Nodes {
+		p.waitLog("name=snapshot.rate value=1MiB")
+	}
+}
+
 // stopRebalancing returns when placement moves no replica any more. A move that has begun when the setting
 // changes is completed.
 func (c *cluster) stopRebalancing() {

@@ -21,10 +21,10 @@ func TestFullDisk(t *testing.T) {
 	cputest.Long(t)
 	t.Parallel()
 	c := startCluster(t, 3, 1)
+	c.slowDownSnapshots()
 	small := c.Nodes[2]
 	small.Kill()
 	disk := moveToTmpfs(small, "size=256m,mode=0700")
-	c.mustRun(nil, "settings", "set", "snapshot.rate", "1MiB")
 	content := dataset{keys: 400, valueBytes: 60 << 10} // fits into one SST of a snapshot
 	cl := c.client()
 	content.write(t, cl)

@@ -84,7 +84,7 @@ func TestKillsDuringASnapshot(t *testing.T) {
 	cputest.Long(t)
 	t.Parallel()
 	c := startCluster(t, 3, 1)
-	c.mustRun(nil, "settings", "set", "snapshot.rate", "1MiB")
+	c.slowDownSnapshots()
 	receiver := c.Nodes[2]
 	receiver.Kill()
 	content := dataset{keys: 400, valueBytes: 60 << 10}
