@@ -34,8 +34,7 @@ type Closer struct {
 	ticks    int
 	record   closureRecord
 	busy     busyReplicas
-
-	waitCounts waitCounts
+	ahead    aheadState
 }
 
 // closing is a replica's way to a closure. It belongs to the closer's queue.

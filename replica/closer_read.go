@@ -9,26 +9,6 @@ package replica
 
 import "github.com/kiloraft/kiloraft/shard"
 
-// closeAheadFactor bounds the replicas that are closed ahead, for each one that has made a transaction wait.
-const closeAheadFactor = 8
-
-// waitCounts has the number of replicas that have made readers wait, for some recent revisions. A collision only starts
-// a count again. It belongs to the closer's queue.
-type waitCounts [251]struct {
-	revision shard.Revision
-	replicas int
-}
-
-// add counts one more replica, and returns the count of the revision.
-func (w *waitCounts) add(revision shard.Revision) int {
-	count := &w[revision%shard.Revision(len(w))]
-	if count.revision != revision {
-		count.revision, count.replicas = revision, 0
-	}
-	count.replicas++
-	return count.replicas
-}
-
 // awaitClosure repeats a read at a follower when that is closed up to its revision, or will not be soon.
 func (rd *read) awaitClosure() {
 	r, c, revision := rd.r, &rd.r.store.closer, rd.command.Revision
@@ -50,7 +30,7 @@ func (rd *read) awaitClosure() {
 	c.queue.Submit(func() {
 		w := &closeWait{revision: revision, done: rd.readAtRevision, isPending: (*Replica).mayKnowSoon}
 		if r.closing == nil || r.closing.asked < revision {
-			c.closeAhead(revision)
+			c.closeAhead(r, revision)
 		}
 		if c.askIfUnknown(r, revision) {
 			w.replicas = []*Replica{r}
@@ -69,19 +49,4 @@ func (r *Replica) mayKnowSoon(revision shard.Revision) bool {
 	x := r.closing
 	return x != nil && (x.refused < revision || len(x.unapplied) > 0) &&
 		r.knownUpTo(r.descriptor.Load().Epoch.Version) < revision
-}
-
-// closeAhead is called when a replica makes a reader wait. If several have done so for one revision, a transaction
-// goes from shard to shard. Closing all of them at once then spares it a round trip for each.
-func (c *Closer) closeAhead(revision shard.Revision) {
-	waits, all := c.waitCounts.add(revision), c.store.replicas.all()
-	if waits < 2 || len(all)-1 > waits*closeAheadFactor || !c.store.cfg.RoundTrip.CrossesZones() {
-		return
-	}
-	for _, r := range all {
-		d := r.descriptor.Load()
-		if d != nil && d.ID != shard.MetaID && !r.leadership.Load().Leading && r.knownUpTo(d.Epoch.Version) < revision {
-			c.ask(r, revision)
-		}
-	}
 }

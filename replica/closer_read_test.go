@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/network/retry"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -137,36 +136,5 @@ func TestAFollowerAsksBeforeItKnowsTheRevision(t *testing.T) {
 	c.answer(20, 31, 10)
 	if second := c.readNearby(7, "\x02c", 31); !first.isRedirected() || !second.isServed() || len(c.sent) != 1 {
 		t.Errorf("the reads: %v and %v, after the questions %v", first, second, c.sent)
-	}
-}
-
-func TestReplicasAreClosedAheadOfATransactionAcrossShards(t *testing.T) {
-	for _, x := range []struct {
-		roundTrip        time.Duration
-		shards, reads    int
-		revisionsPerRead shard.Revision
-		questions        int
-	}{
-		{2 * time.Millisecond, 24, 2, 0, 2},
-		{2 * time.Millisecond, 24, 3, 0, 25},
-		{2 * time.Millisecond, 24, 5, 1, 5},
-		{2 * time.Millisecond, 100, 5, 0, 5},
-		{0, 24, 5, 0, 5},
-	} {
-		c := newFollowerTest(t)
-		c.store.cfg.RoundTrip = new(retry.RoundTrip)
-		c.store.cfg.RoundTrip.Set(x.roundTrip)
-		key := func(i int) string { return "\x02n" + string(rune(i)) }
-		for i := range x.shards {
-			_, g := c.addShard(shard.ID(1000+i), key(i), key(i+1))
-			g.follow()
-		}
-		for i := range x.reads {
-			c.readNearby(shard.ID(1000+i), key(i), 9+shard.Revision(i)*x.revisionsPerRead)
-		}
-		if len(c.sent) != x.questions {
-			t.Errorf("%+v: %d questions", x, len(c.sent))
-		}
-		c.env.Advance(time.Second)
 	}
 }

@@ -55,7 +55,8 @@
 // have a revision up to R, and then serves the read like one of the latest state
 // (read_at_revision.go). A follower serves it if its leader has closed it up to R (closure.go),
 // which the node's [Closer] asks for. A read for the nearest replica waits for that (closer_read.go), and any other
-// gets a NotLeaderError. No read writes to the log.
+// gets a NotLeaderError. A transaction that goes from shard to shard waits only a few times (closer_ahead.go).
+// No read writes to the log.
 // A stale read takes the newest revision that is closed, if that is recent (read_stale.go).
 //
 // The first page of a scan of the latest state returns a revision that has its state, and the

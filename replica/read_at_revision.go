@@ -58,6 +58,7 @@ func (rd *read) readAtRevision() {
 	r := rd.r
 	switch rev := rd.command.Revision; {
 	case rd.coveredBy(r.knownUpTo(rd.epochVersion)):
+		r.store.closer.ahead.noteServed(r, rev)
 		r.store.reads.add(rd)
 	case !r.leadership.Load().Leading && rd.command.Stale && !rd.awaitedClosure:
 		rd.awaitClosure()

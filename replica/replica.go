@@ -52,8 +52,9 @@ type Replica struct {
 	closure atomic.Pointer[closure] // nil if it has never had one
 	// closureButParts is like closure, but holds only for the keys that no part of the replica holds.
 	closureButParts atomic.Pointer[closure]
-	closing         *closing    // nil unless it has asked for one; owned by the closer's queue
-	awaitsApply     atomic.Bool // closing has closures that are not applied yet
+	closing         *closing      // nil unless it has asked for one; owned by the closer's queue
+	awaitsApply     atomic.Bool   // closing has closures that are not applied yet
+	closedAhead     atomic.Uint64 // the revision for which it was last closed ahead; 0 once a read has gained by that
 	// See Closer.keep. The closer's queue owns the last two.
 	excusedUpTo  atomic.Uint64  // a revision up to which the leader would not close it
 	lastClosed   shard.Revision // by the leader's last answer
