@@ -10,7 +10,7 @@ import (
 )
 
 // sourceVersion is the version of this source. The Makefile reads it from this line.
-const sourceVersion = "0.15.0"
+const sourceVersion = "0.16.0"
 
 // The linker may set both; see the Makefile.
 var version, commit string

@@ -2,5 +2,5 @@
 apiVersion: v2
 name: kiloraft
 description: A sharded, strongly consistent key-value store that serves etcd's API
-version: 0.15.0
-appVersion: 0.15.0
+version: 0.16.0
+appVersion: 0.16.0

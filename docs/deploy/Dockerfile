@@ -1,5 +1,5 @@
 # Builds an image from source. Prefer those of `make release`, which are tested, and have etcdctl and etcdutl.
-# From the project's folder: docker build -f docs/deploy/Dockerfile -t kiloraft:0.15.0 .
+# From the project's folder: docker build -f docs/deploy/Dockerfile -t kiloraft:0.16.0 .
 # Give each build a tag of its own. A store belongs on a volume at /data; see ../operating/deploying.md.
 FROM golang:1.27.5 AS build
 WORKDIR /src

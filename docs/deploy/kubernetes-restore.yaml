@@ -50,7 +50,7 @@ spec:
           emptyDir: {}
       containers:
         - name: restore
-          image: "kiloraft:0.15.0"
+          image: "kiloraft:0.16.0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false

@@ -81,7 +81,7 @@ spec:
             matchLabels: {app: kiloraft}
       containers:
         - name: kiloraft
-          image: "kiloraft:0.15.0"
+          image: "kiloraft:0.16.0"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false

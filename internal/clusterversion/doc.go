@@ -10,7 +10,7 @@
 // active ≤ minimum ≤ newest, and neither minimum nor active ever falls. Code that is about to write
 // something new asks the node's Gate:
 //
-//	if gate.IsActive(clusterversion.V15) {
+//	if gate.IsActive(clusterversion.V16) {
 //		// the new bytes
 //	}
 //

@@ -26,4 +26,5 @@ var EarlierVersions = []EarlierVersion{
 	{clusterversion.V12, Release22996a1b},
 	{clusterversion.V13, Release6104a0b4},
 	{clusterversion.V14, Release85b0b914},
+	{clusterversion.V15, Release866d0670},
 }

@@ -23,12 +23,13 @@ const (
 	Release22996a1b = "22996a1b" // cluster version 12
 	Release6104a0b4 = "6104a0b4" // cluster version 13
 	Release85b0b914 = "85b0b914" // cluster version 14
+	Release866d0670 = "866d0670" // cluster version 15
 )
 
 // Releases lists all releases, the oldest first.
 var Releases = []string{
 	ReleaseF564b88, Release6e50a5b, Release51d00b4b, Release34310602, ReleaseB03afe5c, Release21d891a9, Release67effad8,
-	Release22996a1b, Release6104a0b4, Release85b0b914,
+	Release22996a1b, Release6104a0b4, Release85b0b914, Release866d0670,
 }
 
 // Tested returns the releases that a test covers. Each takes over a minute to build, so a short test has only the last
