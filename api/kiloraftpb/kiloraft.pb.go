@@ -1389,7 +1389,8 @@ type StatusResponse struct {
 	Standby                *StandbyStatus         `protobuf:"bytes,32,opt,name=standby,proto3" json:"standby,omitempty"`                                                                // absent if the cluster serves, or the meta shard does not answer
 	// Like under_replicated, but unreachable nodes count towards the target. This is the count that operators are shown.
 	// It is 0 if the node is too old to tell, and otherwise at least under_replicated.
-	ShardsLackingVoters uint64 `protobuf:"varint,33,opt,name=shards_lacking_voters,json=shardsLackingVoters,proto3" json:"shards_lacking_voters,omitempty"`
+	ShardsLackingVoters uint64          `protobuf:"varint,33,opt,name=shards_lacking_voters,json=shardsLackingVoters,proto3" json:"shards_lacking_voters,omitempty"`
+	PinTolerances       []*PinTolerance `protobuf:"bytes,40,rep,name=pin_tolerances,json=pinTolerances,proto3" json:"pin_tolerances,omitempty"` // of the pins whose shards survive less than may_fail, which omits them
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
 }
@@ -1611,6 +1612,13 @@ func (x *StatusResponse) GetShardsLackingVoters() uint64 {
 		return x.ShardsLackingVoters
 	}
 	return 0
+}
+
+func (x *StatusResponse) GetPinTolerances() []*PinTolerance {
+	if x != nil {
+		return x.PinTolerances
+	}
+	return nil
 }
 
 // StandbyStatus describes a standby, or a cluster that hands over to one.
@@ -9626,13 +9634,17 @@ func (x *ExplainPlacementResponse) GetPins() []*PinInfo {
 
 // Pin keeps the shards of a prefix on some nodes. It has either nodes or a locality. Pins are of cluster version 15.
 type Pin struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Prefix        []byte                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
-	Nodes         []uint64               `protobuf:"varint,2,rep,packed,name=nodes,proto3" json:"nodes,omitempty"`
-	Locality      string                 `protobuf:"bytes,3,opt,name=locality,proto3" json:"locality,omitempty"`
-	Leader        uint64                 `protobuf:"varint,4,opt,name=leader,proto3" json:"leader,omitempty"` // 0: any
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Prefix   []byte                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	Nodes    []uint64               `protobuf:"varint,2,rep,packed,name=nodes,proto3" json:"nodes,omitempty"`
+	Locality string                 `protobuf:"bytes,3,opt,name=locality,proto3" json:"locality,omitempty"`
+	Leader   uint64                 `protobuf:"varint,4,opt,name=leader,proto3" json:"leader,omitempty"` // 0: any
+	// The fields below are of cluster version 16. An older node ignores them, so a caller first checks
+	// InfoResponse.active_cluster_version.
+	LeaderLocality       string `protobuf:"bytes,5,opt,name=leader_locality,json=leaderLocality,proto3" json:"leader_locality,omitempty"`                      // in place of leader; empty: any
+	AcceptLowerTolerance bool   `protobuf:"varint,6,opt,name=accept_lower_tolerance,json=acceptLowerTolerance,proto3" json:"accept_lower_tolerance,omitempty"` // the pin is not refused because its shards survive fewer outages than others
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *Pin) Reset() {
@@ -9693,6 +9705,73 @@ func (x *Pin) GetLeader() uint64 {
 	return 0
 }
 
+func (x *Pin) GetLeaderLocality() string {
+	if x != nil {
+		return x.LeaderLocality
+	}
+	return ""
+}
+
+func (x *Pin) GetAcceptLowerTolerance() bool {
+	if x != nil {
+		return x.AcceptLowerTolerance
+	}
+	return false
+}
+
+// PinTolerance is what the shards of a pin survive.
+type PinTolerance struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Pin           *Pin                   `protobuf:"bytes,1,opt,name=pin,proto3" json:"pin,omitempty"`
+	MayFail       *FaultTolerance        `protobuf:"bytes,2,opt,name=may_fail,json=mayFail,proto3" json:"may_fail,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PinTolerance) Reset() {
+	*x = PinTolerance{}
+	mi := &file_api_kiloraft_proto_msgTypes[123]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PinTolerance) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PinTolerance) ProtoMessage() {}
+
+func (x *PinTolerance) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[123]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PinTolerance.ProtoReflect.Descriptor instead.
+func (*PinTolerance) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{123}
+}
+
+func (x *PinTolerance) GetPin() *Pin {
+	if x != nil {
+		return x.Pin
+	}
+	return nil
+}
+
+func (x *PinTolerance) GetMayFail() *FaultTolerance {
+	if x != nil {
+		return x.MayFail
+	}
+	return nil
+}
+
 type PinInfo struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Pin           *Pin                   `protobuf:"bytes,1,opt,name=pin,proto3" json:"pin,omitempty"`
@@ -9707,7 +9786,7 @@ type PinInfo struct {
 
 func (x *PinInfo) Reset() {
 	*x = PinInfo{}
-	mi := &file_api_kiloraft_proto_msgTypes[123]
+	mi := &file_api_kiloraft_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9719,7 +9798,7 @@ func (x *PinInfo) String() string {
 func (*PinInfo) ProtoMessage() {}
 
 func (x *PinInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[123]
+	mi := &file_api_kiloraft_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9732,7 +9811,7 @@ func (x *PinInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinInfo.ProtoReflect.Descriptor instead.
 func (*PinInfo) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{123}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *PinInfo) GetPin() *Pin {
@@ -9786,7 +9865,7 @@ type ListPinsRequest struct {
 
 func (x *ListPinsRequest) Reset() {
 	*x = ListPinsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[124]
+	mi := &file_api_kiloraft_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9798,7 +9877,7 @@ func (x *ListPinsRequest) String() string {
 func (*ListPinsRequest) ProtoMessage() {}
 
 func (x *ListPinsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[124]
+	mi := &file_api_kiloraft_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9811,7 +9890,7 @@ func (x *ListPinsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPinsRequest.ProtoReflect.Descriptor instead.
 func (*ListPinsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{124}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *ListPinsRequest) GetWithoutStatus() bool {
@@ -9830,7 +9909,7 @@ type ListPinsResponse struct {
 
 func (x *ListPinsResponse) Reset() {
 	*x = ListPinsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[125]
+	mi := &file_api_kiloraft_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9842,7 +9921,7 @@ func (x *ListPinsResponse) String() string {
 func (*ListPinsResponse) ProtoMessage() {}
 
 func (x *ListPinsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[125]
+	mi := &file_api_kiloraft_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9855,7 +9934,7 @@ func (x *ListPinsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPinsResponse.ProtoReflect.Descriptor instead.
 func (*ListPinsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{125}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *ListPinsResponse) GetPins() []*PinInfo {
@@ -9875,7 +9954,7 @@ type SetPinRequest struct {
 
 func (x *SetPinRequest) Reset() {
 	*x = SetPinRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[126]
+	mi := &file_api_kiloraft_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9887,7 +9966,7 @@ func (x *SetPinRequest) String() string {
 func (*SetPinRequest) ProtoMessage() {}
 
 func (x *SetPinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[126]
+	mi := &file_api_kiloraft_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9900,7 +9979,7 @@ func (x *SetPinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPinRequest.ProtoReflect.Descriptor instead.
 func (*SetPinRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{126}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *SetPinRequest) GetPin() *Pin {
@@ -9929,7 +10008,7 @@ type SetPinResponse struct {
 
 func (x *SetPinResponse) Reset() {
 	*x = SetPinResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[127]
+	mi := &file_api_kiloraft_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9941,7 +10020,7 @@ func (x *SetPinResponse) String() string {
 func (*SetPinResponse) ProtoMessage() {}
 
 func (x *SetPinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[127]
+	mi := &file_api_kiloraft_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9954,7 +10033,7 @@ func (x *SetPinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPinResponse.ProtoReflect.Descriptor instead.
 func (*SetPinResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{127}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *SetPinResponse) GetPrevious() *Pin {
@@ -9988,7 +10067,7 @@ type RemovePinRequest struct {
 
 func (x *RemovePinRequest) Reset() {
 	*x = RemovePinRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[128]
+	mi := &file_api_kiloraft_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10000,7 +10079,7 @@ func (x *RemovePinRequest) String() string {
 func (*RemovePinRequest) ProtoMessage() {}
 
 func (x *RemovePinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[128]
+	mi := &file_api_kiloraft_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10013,7 +10092,7 @@ func (x *RemovePinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePinRequest.ProtoReflect.Descriptor instead.
 func (*RemovePinRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{128}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *RemovePinRequest) GetPrefix() []byte {
@@ -10040,7 +10119,7 @@ type RemovePinResponse struct {
 
 func (x *RemovePinResponse) Reset() {
 	*x = RemovePinResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[129]
+	mi := &file_api_kiloraft_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10052,7 +10131,7 @@ func (x *RemovePinResponse) String() string {
 func (*RemovePinResponse) ProtoMessage() {}
 
 func (x *RemovePinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[129]
+	mi := &file_api_kiloraft_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10065,7 +10144,7 @@ func (x *RemovePinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePinResponse.ProtoReflect.Descriptor instead.
 func (*RemovePinResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{129}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *RemovePinResponse) GetRemoved() *Pin {
@@ -10092,7 +10171,7 @@ type ChangeMembershipRequest struct {
 
 func (x *ChangeMembershipRequest) Reset() {
 	*x = ChangeMembershipRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[130]
+	mi := &file_api_kiloraft_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10104,7 +10183,7 @@ func (x *ChangeMembershipRequest) String() string {
 func (*ChangeMembershipRequest) ProtoMessage() {}
 
 func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[130]
+	mi := &file_api_kiloraft_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10117,7 +10196,7 @@ func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{130}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *ChangeMembershipRequest) GetShard() uint64 {
@@ -10143,7 +10222,7 @@ type ChangeMembershipResponse struct {
 
 func (x *ChangeMembershipResponse) Reset() {
 	*x = ChangeMembershipResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[131]
+	mi := &file_api_kiloraft_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10155,7 +10234,7 @@ func (x *ChangeMembershipResponse) String() string {
 func (*ChangeMembershipResponse) ProtoMessage() {}
 
 func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[131]
+	mi := &file_api_kiloraft_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10168,7 +10247,7 @@ func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipResponse.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{131}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *ChangeMembershipResponse) GetDescriptor_() *Descriptor {
@@ -10191,7 +10270,7 @@ type SplitShardRequest struct {
 
 func (x *SplitShardRequest) Reset() {
 	*x = SplitShardRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[132]
+	mi := &file_api_kiloraft_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10203,7 +10282,7 @@ func (x *SplitShardRequest) String() string {
 func (*SplitShardRequest) ProtoMessage() {}
 
 func (x *SplitShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[132]
+	mi := &file_api_kiloraft_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10216,7 +10295,7 @@ func (x *SplitShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitShardRequest.ProtoReflect.Descriptor instead.
 func (*SplitShardRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{132}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *SplitShardRequest) GetShard() uint64 {
@@ -10256,7 +10335,7 @@ type SplitShardResponse struct {
 
 func (x *SplitShardResponse) Reset() {
 	*x = SplitShardResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[133]
+	mi := &file_api_kiloraft_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10268,7 +10347,7 @@ func (x *SplitShardResponse) String() string {
 func (*SplitShardResponse) ProtoMessage() {}
 
 func (x *SplitShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[133]
+	mi := &file_api_kiloraft_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10281,7 +10360,7 @@ func (x *SplitShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitShardResponse.ProtoReflect.Descriptor instead.
 func (*SplitShardResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{133}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *SplitShardResponse) GetSplits() []*ShardSplit {
@@ -10303,7 +10382,7 @@ type ShardSplit struct {
 
 func (x *ShardSplit) Reset() {
 	*x = ShardSplit{}
-	mi := &file_api_kiloraft_proto_msgTypes[134]
+	mi := &file_api_kiloraft_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10315,7 +10394,7 @@ func (x *ShardSplit) String() string {
 func (*ShardSplit) ProtoMessage() {}
 
 func (x *ShardSplit) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[134]
+	mi := &file_api_kiloraft_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10328,7 +10407,7 @@ func (x *ShardSplit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardSplit.ProtoReflect.Descriptor instead.
 func (*ShardSplit) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{134}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *ShardSplit) GetKey() []byte {
@@ -10365,7 +10444,7 @@ type PlanSplitRequest struct {
 
 func (x *PlanSplitRequest) Reset() {
 	*x = PlanSplitRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[135]
+	mi := &file_api_kiloraft_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10377,7 +10456,7 @@ func (x *PlanSplitRequest) String() string {
 func (*PlanSplitRequest) ProtoMessage() {}
 
 func (x *PlanSplitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[135]
+	mi := &file_api_kiloraft_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10390,7 +10469,7 @@ func (x *PlanSplitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanSplitRequest.ProtoReflect.Descriptor instead.
 func (*PlanSplitRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{135}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *PlanSplitRequest) GetPrefix() []byte {
@@ -10432,7 +10511,7 @@ type PlanSplitResponse struct {
 
 func (x *PlanSplitResponse) Reset() {
 	*x = PlanSplitResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[136]
+	mi := &file_api_kiloraft_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10444,7 +10523,7 @@ func (x *PlanSplitResponse) String() string {
 func (*PlanSplitResponse) ProtoMessage() {}
 
 func (x *PlanSplitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[136]
+	mi := &file_api_kiloraft_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10457,7 +10536,7 @@ func (x *PlanSplitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanSplitResponse.ProtoReflect.Descriptor instead.
 func (*PlanSplitResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{136}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *PlanSplitResponse) GetParts() []*SplitPart {
@@ -10492,7 +10571,7 @@ type SplitPart struct {
 
 func (x *SplitPart) Reset() {
 	*x = SplitPart{}
-	mi := &file_api_kiloraft_proto_msgTypes[137]
+	mi := &file_api_kiloraft_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10504,7 +10583,7 @@ func (x *SplitPart) String() string {
 func (*SplitPart) ProtoMessage() {}
 
 func (x *SplitPart) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[137]
+	mi := &file_api_kiloraft_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10517,7 +10596,7 @@ func (x *SplitPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitPart.ProtoReflect.Descriptor instead.
 func (*SplitPart) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{137}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *SplitPart) GetStart() []byte {
@@ -10552,7 +10631,7 @@ type PrefixRequest struct {
 
 func (x *PrefixRequest) Reset() {
 	*x = PrefixRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[138]
+	mi := &file_api_kiloraft_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10564,7 +10643,7 @@ func (x *PrefixRequest) String() string {
 func (*PrefixRequest) ProtoMessage() {}
 
 func (x *PrefixRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[138]
+	mi := &file_api_kiloraft_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10577,7 +10656,7 @@ func (x *PrefixRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrefixRequest.ProtoReflect.Descriptor instead.
 func (*PrefixRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{138}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *PrefixRequest) GetPrefix() []byte {
@@ -10606,7 +10685,7 @@ type MergePrefixResponse struct {
 
 func (x *MergePrefixResponse) Reset() {
 	*x = MergePrefixResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[139]
+	mi := &file_api_kiloraft_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10618,7 +10697,7 @@ func (x *MergePrefixResponse) String() string {
 func (*MergePrefixResponse) ProtoMessage() {}
 
 func (x *MergePrefixResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[139]
+	mi := &file_api_kiloraft_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10631,7 +10710,7 @@ func (x *MergePrefixResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergePrefixResponse.ProtoReflect.Descriptor instead.
 func (*MergePrefixResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{139}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *MergePrefixResponse) GetOperations() []*Operation {
@@ -10673,7 +10752,7 @@ type StayingBorder struct {
 
 func (x *StayingBorder) Reset() {
 	*x = StayingBorder{}
-	mi := &file_api_kiloraft_proto_msgTypes[140]
+	mi := &file_api_kiloraft_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10685,7 +10764,7 @@ func (x *StayingBorder) String() string {
 func (*StayingBorder) ProtoMessage() {}
 
 func (x *StayingBorder) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[140]
+	mi := &file_api_kiloraft_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10698,7 +10777,7 @@ func (x *StayingBorder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StayingBorder.ProtoReflect.Descriptor instead.
 func (*StayingBorder) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{140}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *StayingBorder) GetKey() []byte {
@@ -10732,7 +10811,7 @@ type MergeShardsRequest struct {
 
 func (x *MergeShardsRequest) Reset() {
 	*x = MergeShardsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[141]
+	mi := &file_api_kiloraft_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10744,7 +10823,7 @@ func (x *MergeShardsRequest) String() string {
 func (*MergeShardsRequest) ProtoMessage() {}
 
 func (x *MergeShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[141]
+	mi := &file_api_kiloraft_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10757,7 +10836,7 @@ func (x *MergeShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeShardsRequest.ProtoReflect.Descriptor instead.
 func (*MergeShardsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{141}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *MergeShardsRequest) GetKey() []byte {
@@ -10787,7 +10866,7 @@ type MergeShardsResponse struct {
 
 func (x *MergeShardsResponse) Reset() {
 	*x = MergeShardsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[142]
+	mi := &file_api_kiloraft_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10799,7 +10878,7 @@ func (x *MergeShardsResponse) String() string {
 func (*MergeShardsResponse) ProtoMessage() {}
 
 func (x *MergeShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[142]
+	mi := &file_api_kiloraft_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10812,7 +10891,7 @@ func (x *MergeShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeShardsResponse.ProtoReflect.Descriptor instead.
 func (*MergeShardsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{142}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *MergeShardsResponse) GetOperation() *Operation {
@@ -10861,7 +10940,7 @@ type UnsplitShardsRequest struct {
 
 func (x *UnsplitShardsRequest) Reset() {
 	*x = UnsplitShardsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[143]
+	mi := &file_api_kiloraft_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10873,7 +10952,7 @@ func (x *UnsplitShardsRequest) String() string {
 func (*UnsplitShardsRequest) ProtoMessage() {}
 
 func (x *UnsplitShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[143]
+	mi := &file_api_kiloraft_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10886,7 +10965,7 @@ func (x *UnsplitShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsplitShardsRequest.ProtoReflect.Descriptor instead.
 func (*UnsplitShardsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{143}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *UnsplitShardsRequest) GetKeys() [][]byte {
@@ -10919,7 +10998,7 @@ type UnsplitShardsResponse struct {
 
 func (x *UnsplitShardsResponse) Reset() {
 	*x = UnsplitShardsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[144]
+	mi := &file_api_kiloraft_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10931,7 +11010,7 @@ func (x *UnsplitShardsResponse) String() string {
 func (*UnsplitShardsResponse) ProtoMessage() {}
 
 func (x *UnsplitShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[144]
+	mi := &file_api_kiloraft_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10944,7 +11023,7 @@ func (x *UnsplitShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsplitShardsResponse.ProtoReflect.Descriptor instead.
 func (*UnsplitShardsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{144}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *UnsplitShardsResponse) GetBorders() []*Border {
@@ -10965,7 +11044,7 @@ type Border struct {
 
 func (x *Border) Reset() {
 	*x = Border{}
-	mi := &file_api_kiloraft_proto_msgTypes[145]
+	mi := &file_api_kiloraft_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10977,7 +11056,7 @@ func (x *Border) String() string {
 func (*Border) ProtoMessage() {}
 
 func (x *Border) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[145]
+	mi := &file_api_kiloraft_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10990,7 +11069,7 @@ func (x *Border) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Border.ProtoReflect.Descriptor instead.
 func (*Border) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{145}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *Border) GetKey() []byte {
@@ -11028,7 +11107,7 @@ type PeerSplitShardRequest struct {
 
 func (x *PeerSplitShardRequest) Reset() {
 	*x = PeerSplitShardRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[146]
+	mi := &file_api_kiloraft_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11040,7 +11119,7 @@ func (x *PeerSplitShardRequest) String() string {
 func (*PeerSplitShardRequest) ProtoMessage() {}
 
 func (x *PeerSplitShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[146]
+	mi := &file_api_kiloraft_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11053,7 +11132,7 @@ func (x *PeerSplitShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerSplitShardRequest.ProtoReflect.Descriptor instead.
 func (*PeerSplitShardRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{146}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *PeerSplitShardRequest) GetShard() uint64 {
@@ -11101,7 +11180,7 @@ type PeerSplitShardResponse struct {
 
 func (x *PeerSplitShardResponse) Reset() {
 	*x = PeerSplitShardResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[147]
+	mi := &file_api_kiloraft_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11113,7 +11192,7 @@ func (x *PeerSplitShardResponse) String() string {
 func (*PeerSplitShardResponse) ProtoMessage() {}
 
 func (x *PeerSplitShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[147]
+	mi := &file_api_kiloraft_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11126,7 +11205,7 @@ func (x *PeerSplitShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerSplitShardResponse.ProtoReflect.Descriptor instead.
 func (*PeerSplitShardResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{147}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *PeerSplitShardResponse) GetParent() *Descriptor {
@@ -11153,7 +11232,7 @@ type TransferShardRequest struct {
 
 func (x *TransferShardRequest) Reset() {
 	*x = TransferShardRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[148]
+	mi := &file_api_kiloraft_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11165,7 +11244,7 @@ func (x *TransferShardRequest) String() string {
 func (*TransferShardRequest) ProtoMessage() {}
 
 func (x *TransferShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[148]
+	mi := &file_api_kiloraft_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11178,7 +11257,7 @@ func (x *TransferShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferShardRequest.ProtoReflect.Descriptor instead.
 func (*TransferShardRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{148}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *TransferShardRequest) GetShard() uint64 {
@@ -11203,7 +11282,7 @@ type TransferShardResponse struct {
 
 func (x *TransferShardResponse) Reset() {
 	*x = TransferShardResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[149]
+	mi := &file_api_kiloraft_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11215,7 +11294,7 @@ func (x *TransferShardResponse) String() string {
 func (*TransferShardResponse) ProtoMessage() {}
 
 func (x *TransferShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[149]
+	mi := &file_api_kiloraft_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11228,7 +11307,7 @@ func (x *TransferShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferShardResponse.ProtoReflect.Descriptor instead.
 func (*TransferShardResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{149}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{150}
 }
 
 type ExportPolicyRequest struct {
@@ -11239,7 +11318,7 @@ type ExportPolicyRequest struct {
 
 func (x *ExportPolicyRequest) Reset() {
 	*x = ExportPolicyRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[150]
+	mi := &file_api_kiloraft_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11251,7 +11330,7 @@ func (x *ExportPolicyRequest) String() string {
 func (*ExportPolicyRequest) ProtoMessage() {}
 
 func (x *ExportPolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[150]
+	mi := &file_api_kiloraft_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11264,7 +11343,7 @@ func (x *ExportPolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportPolicyRequest.ProtoReflect.Descriptor instead.
 func (*ExportPolicyRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{150}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{151}
 }
 
 type ExportPolicyResponse struct {
@@ -11276,7 +11355,7 @@ type ExportPolicyResponse struct {
 
 func (x *ExportPolicyResponse) Reset() {
 	*x = ExportPolicyResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[151]
+	mi := &file_api_kiloraft_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11288,7 +11367,7 @@ func (x *ExportPolicyResponse) String() string {
 func (*ExportPolicyResponse) ProtoMessage() {}
 
 func (x *ExportPolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[151]
+	mi := &file_api_kiloraft_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11301,7 +11380,7 @@ func (x *ExportPolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportPolicyResponse.ProtoReflect.Descriptor instead.
 func (*ExportPolicyResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{151}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *ExportPolicyResponse) GetPolicy() []byte {
@@ -11321,7 +11400,7 @@ type ImportPolicyRequest struct {
 
 func (x *ImportPolicyRequest) Reset() {
 	*x = ImportPolicyRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[152]
+	mi := &file_api_kiloraft_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11333,7 +11412,7 @@ func (x *ImportPolicyRequest) String() string {
 func (*ImportPolicyRequest) ProtoMessage() {}
 
 func (x *ImportPolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[152]
+	mi := &file_api_kiloraft_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11346,7 +11425,7 @@ func (x *ImportPolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportPolicyRequest.ProtoReflect.Descriptor instead.
 func (*ImportPolicyRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{152}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *ImportPolicyRequest) GetRestoreId() uint64 {
@@ -11371,7 +11450,7 @@ type ImportPolicyResponse struct {
 
 func (x *ImportPolicyResponse) Reset() {
 	*x = ImportPolicyResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[153]
+	mi := &file_api_kiloraft_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11383,7 +11462,7 @@ func (x *ImportPolicyResponse) String() string {
 func (*ImportPolicyResponse) ProtoMessage() {}
 
 func (x *ImportPolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[153]
+	mi := &file_api_kiloraft_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11396,7 +11475,7 @@ func (x *ImportPolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportPolicyResponse.ProtoReflect.Descriptor instead.
 func (*ImportPolicyResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{153}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{154}
 }
 
 // GrantedLease is a lease as it was granted.
@@ -11411,7 +11490,7 @@ type GrantedLease struct {
 
 func (x *GrantedLease) Reset() {
 	*x = GrantedLease{}
-	mi := &file_api_kiloraft_proto_msgTypes[154]
+	mi := &file_api_kiloraft_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11423,7 +11502,7 @@ func (x *GrantedLease) String() string {
 func (*GrantedLease) ProtoMessage() {}
 
 func (x *GrantedLease) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[154]
+	mi := &file_api_kiloraft_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11436,7 +11515,7 @@ func (x *GrantedLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantedLease.ProtoReflect.Descriptor instead.
 func (*GrantedLease) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{154}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *GrantedLease) GetId() uint64 {
@@ -11470,7 +11549,7 @@ type ExportLeasesRequest struct {
 
 func (x *ExportLeasesRequest) Reset() {
 	*x = ExportLeasesRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[155]
+	mi := &file_api_kiloraft_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11482,7 +11561,7 @@ func (x *ExportLeasesRequest) String() string {
 func (*ExportLeasesRequest) ProtoMessage() {}
 
 func (x *ExportLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[155]
+	mi := &file_api_kiloraft_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11495,7 +11574,7 @@ func (x *ExportLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportLeasesRequest.ProtoReflect.Descriptor instead.
 func (*ExportLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{155}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *ExportLeasesRequest) GetFirstId() uint64 {
@@ -11522,7 +11601,7 @@ type ExportLeasesResponse struct {
 
 func (x *ExportLeasesResponse) Reset() {
 	*x = ExportLeasesResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[156]
+	mi := &file_api_kiloraft_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11534,7 +11613,7 @@ func (x *ExportLeasesResponse) String() string {
 func (*ExportLeasesResponse) ProtoMessage() {}
 
 func (x *ExportLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[156]
+	mi := &file_api_kiloraft_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11547,7 +11626,7 @@ func (x *ExportLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportLeasesResponse.ProtoReflect.Descriptor instead.
 func (*ExportLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{156}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *ExportLeasesResponse) GetLeases() []*GrantedLease {
@@ -11574,7 +11653,7 @@ type ImportLeasesRequest struct {
 
 func (x *ImportLeasesRequest) Reset() {
 	*x = ImportLeasesRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[157]
+	mi := &file_api_kiloraft_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11586,7 +11665,7 @@ func (x *ImportLeasesRequest) String() string {
 func (*ImportLeasesRequest) ProtoMessage() {}
 
 func (x *ImportLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[157]
+	mi := &file_api_kiloraft_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11599,7 +11678,7 @@ func (x *ImportLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportLeasesRequest.ProtoReflect.Descriptor instead.
 func (*ImportLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{157}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *ImportLeasesRequest) GetRestoreId() uint64 {
@@ -11624,7 +11703,7 @@ type ImportLeasesResponse struct {
 
 func (x *ImportLeasesResponse) Reset() {
 	*x = ImportLeasesResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[158]
+	mi := &file_api_kiloraft_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11636,7 +11715,7 @@ func (x *ImportLeasesResponse) String() string {
 func (*ImportLeasesResponse) ProtoMessage() {}
 
 func (x *ImportLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[158]
+	mi := &file_api_kiloraft_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11649,7 +11728,7 @@ func (x *ImportLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportLeasesResponse.ProtoReflect.Descriptor instead.
 func (*ImportLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{158}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{159}
 }
 
 // Backup is what the process that runs the continuous backup records in the cluster. Texts are cut to 1 KiB.
@@ -11674,7 +11753,7 @@ type Backup struct {
 
 func (x *Backup) Reset() {
 	*x = Backup{}
-	mi := &file_api_kiloraft_proto_msgTypes[159]
+	mi := &file_api_kiloraft_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11686,7 +11765,7 @@ func (x *Backup) String() string {
 func (*Backup) ProtoMessage() {}
 
 func (x *Backup) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[159]
+	mi := &file_api_kiloraft_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11699,7 +11778,7 @@ func (x *Backup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backup.ProtoReflect.Descriptor instead.
 func (*Backup) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{159}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *Backup) GetOwner() string {
@@ -11797,7 +11876,7 @@ type FullCopy struct {
 
 func (x *FullCopy) Reset() {
 	*x = FullCopy{}
-	mi := &file_api_kiloraft_proto_msgTypes[160]
+	mi := &file_api_kiloraft_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11809,7 +11888,7 @@ func (x *FullCopy) String() string {
 func (*FullCopy) ProtoMessage() {}
 
 func (x *FullCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[160]
+	mi := &file_api_kiloraft_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11822,7 +11901,7 @@ func (x *FullCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FullCopy.ProtoReflect.Descriptor instead.
 func (*FullCopy) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{160}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *FullCopy) GetBytesDone() uint64 {
@@ -11850,7 +11929,7 @@ type BackupVersion struct {
 
 func (x *BackupVersion) Reset() {
 	*x = BackupVersion{}
-	mi := &file_api_kiloraft_proto_msgTypes[161]
+	mi := &file_api_kiloraft_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11862,7 +11941,7 @@ func (x *BackupVersion) String() string {
 func (*BackupVersion) ProtoMessage() {}
 
 func (x *BackupVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[161]
+	mi := &file_api_kiloraft_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11875,7 +11954,7 @@ func (x *BackupVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupVersion.ProtoReflect.Descriptor instead.
 func (*BackupVersion) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{161}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *BackupVersion) GetCounter() uint64 {
@@ -11900,7 +11979,7 @@ type GetBackupRequest struct {
 
 func (x *GetBackupRequest) Reset() {
 	*x = GetBackupRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[162]
+	mi := &file_api_kiloraft_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11912,7 +11991,7 @@ func (x *GetBackupRequest) String() string {
 func (*GetBackupRequest) ProtoMessage() {}
 
 func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[162]
+	mi := &file_api_kiloraft_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11925,7 +12004,7 @@ func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupRequest.ProtoReflect.Descriptor instead.
 func (*GetBackupRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{162}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{163}
 }
 
 type GetBackupResponse struct {
@@ -11938,7 +12017,7 @@ type GetBackupResponse struct {
 
 func (x *GetBackupResponse) Reset() {
 	*x = GetBackupResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[163]
+	mi := &file_api_kiloraft_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11950,7 +12029,7 @@ func (x *GetBackupResponse) String() string {
 func (*GetBackupResponse) ProtoMessage() {}
 
 func (x *GetBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[163]
+	mi := &file_api_kiloraft_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11963,7 +12042,7 @@ func (x *GetBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupResponse.ProtoReflect.Descriptor instead.
 func (*GetBackupResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{163}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *GetBackupResponse) GetBackup() *Backup {
@@ -11990,7 +12069,7 @@ type UpdateBackupRequest struct {
 
 func (x *UpdateBackupRequest) Reset() {
 	*x = UpdateBackupRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[164]
+	mi := &file_api_kiloraft_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12002,7 +12081,7 @@ func (x *UpdateBackupRequest) String() string {
 func (*UpdateBackupRequest) ProtoMessage() {}
 
 func (x *UpdateBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[164]
+	mi := &file_api_kiloraft_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12015,7 +12094,7 @@ func (x *UpdateBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateBackupRequest.ProtoReflect.Descriptor instead.
 func (*UpdateBackupRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{164}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *UpdateBackupRequest) GetExpected() *BackupVersion {
@@ -12043,7 +12122,7 @@ type UpdateBackupResponse struct {
 
 func (x *UpdateBackupResponse) Reset() {
 	*x = UpdateBackupResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[165]
+	mi := &file_api_kiloraft_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12055,7 +12134,7 @@ func (x *UpdateBackupResponse) String() string {
 func (*UpdateBackupResponse) ProtoMessage() {}
 
 func (x *UpdateBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[165]
+	mi := &file_api_kiloraft_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12068,7 +12147,7 @@ func (x *UpdateBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateBackupResponse.ProtoReflect.Descriptor instead.
 func (*UpdateBackupResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{165}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *UpdateBackupResponse) GetUpdated() bool {
@@ -12100,7 +12179,7 @@ type StopBackupRequest struct {
 
 func (x *StopBackupRequest) Reset() {
 	*x = StopBackupRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[166]
+	mi := &file_api_kiloraft_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12112,7 +12191,7 @@ func (x *StopBackupRequest) String() string {
 func (*StopBackupRequest) ProtoMessage() {}
 
 func (x *StopBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[166]
+	mi := &file_api_kiloraft_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12125,7 +12204,7 @@ func (x *StopBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopBackupRequest.ProtoReflect.Descriptor instead.
 func (*StopBackupRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{166}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{167}
 }
 
 type StopBackupResponse struct {
@@ -12137,7 +12216,7 @@ type StopBackupResponse struct {
 
 func (x *StopBackupResponse) Reset() {
 	*x = StopBackupResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[167]
+	mi := &file_api_kiloraft_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12149,7 +12228,7 @@ func (x *StopBackupResponse) String() string {
 func (*StopBackupResponse) ProtoMessage() {}
 
 func (x *StopBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[167]
+	mi := &file_api_kiloraft_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12162,7 +12241,7 @@ func (x *StopBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopBackupResponse.ProtoReflect.Descriptor instead.
 func (*StopBackupResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{167}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *StopBackupResponse) GetStopped() *Backup {
@@ -12190,7 +12269,7 @@ type Restore struct {
 
 func (x *Restore) Reset() {
 	*x = Restore{}
-	mi := &file_api_kiloraft_proto_msgTypes[168]
+	mi := &file_api_kiloraft_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12202,7 +12281,7 @@ func (x *Restore) String() string {
 func (*Restore) ProtoMessage() {}
 
 func (x *Restore) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[168]
+	mi := &file_api_kiloraft_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12215,7 +12294,7 @@ func (x *Restore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restore.ProtoReflect.Descriptor instead.
 func (*Restore) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{168}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *Restore) GetId() uint64 {
@@ -12296,7 +12375,7 @@ type RestoreProgress struct {
 
 func (x *RestoreProgress) Reset() {
 	*x = RestoreProgress{}
-	mi := &file_api_kiloraft_proto_msgTypes[169]
+	mi := &file_api_kiloraft_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12308,7 +12387,7 @@ func (x *RestoreProgress) String() string {
 func (*RestoreProgress) ProtoMessage() {}
 
 func (x *RestoreProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[169]
+	mi := &file_api_kiloraft_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12321,7 +12400,7 @@ func (x *RestoreProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreProgress.ProtoReflect.Descriptor instead.
 func (*RestoreProgress) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{169}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *RestoreProgress) GetStep() string {
@@ -12379,7 +12458,7 @@ type BeginRestoreRequest struct {
 
 func (x *BeginRestoreRequest) Reset() {
 	*x = BeginRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[170]
+	mi := &file_api_kiloraft_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12391,7 +12470,7 @@ func (x *BeginRestoreRequest) String() string {
 func (*BeginRestoreRequest) ProtoMessage() {}
 
 func (x *BeginRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[170]
+	mi := &file_api_kiloraft_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12404,7 +12483,7 @@ func (x *BeginRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginRestoreRequest.ProtoReflect.Descriptor instead.
 func (*BeginRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{170}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *BeginRestoreRequest) GetIdentity() string {
@@ -12452,7 +12531,7 @@ type BeginRestoreResponse struct {
 
 func (x *BeginRestoreResponse) Reset() {
 	*x = BeginRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[171]
+	mi := &file_api_kiloraft_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12464,7 +12543,7 @@ func (x *BeginRestoreResponse) String() string {
 func (*BeginRestoreResponse) ProtoMessage() {}
 
 func (x *BeginRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[171]
+	mi := &file_api_kiloraft_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12477,7 +12556,7 @@ func (x *BeginRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginRestoreResponse.ProtoReflect.Descriptor instead.
 func (*BeginRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{171}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *BeginRestoreResponse) GetRestore() *Restore {
@@ -12502,7 +12581,7 @@ type GetRestoreRequest struct {
 
 func (x *GetRestoreRequest) Reset() {
 	*x = GetRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[172]
+	mi := &file_api_kiloraft_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12514,7 +12593,7 @@ func (x *GetRestoreRequest) String() string {
 func (*GetRestoreRequest) ProtoMessage() {}
 
 func (x *GetRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[172]
+	mi := &file_api_kiloraft_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12527,7 +12606,7 @@ func (x *GetRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRestoreRequest.ProtoReflect.Descriptor instead.
 func (*GetRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{172}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{173}
 }
 
 type GetRestoreResponse struct {
@@ -12539,7 +12618,7 @@ type GetRestoreResponse struct {
 
 func (x *GetRestoreResponse) Reset() {
 	*x = GetRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[173]
+	mi := &file_api_kiloraft_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12551,7 +12630,7 @@ func (x *GetRestoreResponse) String() string {
 func (*GetRestoreResponse) ProtoMessage() {}
 
 func (x *GetRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[173]
+	mi := &file_api_kiloraft_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12564,7 +12643,7 @@ func (x *GetRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRestoreResponse.ProtoReflect.Descriptor instead.
 func (*GetRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{173}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{174}
 }
 
 func (x *GetRestoreResponse) GetRestore() *Restore {
@@ -12584,7 +12663,7 @@ type UpdateRestoreRequest struct {
 
 func (x *UpdateRestoreRequest) Reset() {
 	*x = UpdateRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[174]
+	mi := &file_api_kiloraft_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12596,7 +12675,7 @@ func (x *UpdateRestoreRequest) String() string {
 func (*UpdateRestoreRequest) ProtoMessage() {}
 
 func (x *UpdateRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[174]
+	mi := &file_api_kiloraft_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12609,7 +12688,7 @@ func (x *UpdateRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateRestoreRequest.ProtoReflect.Descriptor instead.
 func (*UpdateRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{174}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{175}
 }
 
 func (x *UpdateRestoreRequest) GetId() uint64 {
@@ -12635,7 +12714,7 @@ type UpdateRestoreResponse struct {
 
 func (x *UpdateRestoreResponse) Reset() {
 	*x = UpdateRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[175]
+	mi := &file_api_kiloraft_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12647,7 +12726,7 @@ func (x *UpdateRestoreResponse) String() string {
 func (*UpdateRestoreResponse) ProtoMessage() {}
 
 func (x *UpdateRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[175]
+	mi := &file_api_kiloraft_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12660,7 +12739,7 @@ func (x *UpdateRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateRestoreResponse.ProtoReflect.Descriptor instead.
 func (*UpdateRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{175}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{176}
 }
 
 func (x *UpdateRestoreResponse) GetRestore() *Restore {
@@ -12679,7 +12758,7 @@ type EndRestoreRequest struct {
 
 func (x *EndRestoreRequest) Reset() {
 	*x = EndRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[176]
+	mi := &file_api_kiloraft_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12691,7 +12770,7 @@ func (x *EndRestoreRequest) String() string {
 func (*EndRestoreRequest) ProtoMessage() {}
 
 func (x *EndRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[176]
+	mi := &file_api_kiloraft_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12704,7 +12783,7 @@ func (x *EndRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndRestoreRequest.ProtoReflect.Descriptor instead.
 func (*EndRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{176}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{177}
 }
 
 func (x *EndRestoreRequest) GetId() uint64 {
@@ -12722,7 +12801,7 @@ type EndRestoreResponse struct {
 
 func (x *EndRestoreResponse) Reset() {
 	*x = EndRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[177]
+	mi := &file_api_kiloraft_proto_msgTypes[178]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12734,7 +12813,7 @@ func (x *EndRestoreResponse) String() string {
 func (*EndRestoreResponse) ProtoMessage() {}
 
 func (x *EndRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[177]
+	mi := &file_api_kiloraft_proto_msgTypes[178]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12747,7 +12826,7 @@ func (x *EndRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndRestoreResponse.ProtoReflect.Descriptor instead.
 func (*EndRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{177}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{178}
 }
 
 // PrefixRestore is the record of a restore of a prefix into a live cluster. A cluster has at most 16. Texts are cut to 1 KiB.
@@ -12766,7 +12845,7 @@ type PrefixRestore struct {
 
 func (x *PrefixRestore) Reset() {
 	*x = PrefixRestore{}
-	mi := &file_api_kiloraft_proto_msgTypes[178]
+	mi := &file_api_kiloraft_proto_msgTypes[179]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12778,7 +12857,7 @@ func (x *PrefixRestore) String() string {
 func (*PrefixRestore) ProtoMessage() {}
 
 func (x *PrefixRestore) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[178]
+	mi := &file_api_kiloraft_proto_msgTypes[179]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12791,7 +12870,7 @@ func (x *PrefixRestore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrefixRestore.ProtoReflect.Descriptor instead.
 func (*PrefixRestore) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{178}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{179}
 }
 
 func (x *PrefixRestore) GetTarget() []byte {
@@ -12852,7 +12931,7 @@ type PutPrefixRestoreRequest struct {
 
 func (x *PutPrefixRestoreRequest) Reset() {
 	*x = PutPrefixRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[179]
+	mi := &file_api_kiloraft_proto_msgTypes[180]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12864,7 +12943,7 @@ func (x *PutPrefixRestoreRequest) String() string {
 func (*PutPrefixRestoreRequest) ProtoMessage() {}
 
 func (x *PutPrefixRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[179]
+	mi := &file_api_kiloraft_proto_msgTypes[180]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12877,7 +12956,7 @@ func (x *PutPrefixRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutPrefixRestoreRequest.ProtoReflect.Descriptor instead.
 func (*PutPrefixRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{179}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{180}
 }
 
 func (x *PutPrefixRestoreRequest) GetRestore() *PrefixRestore {
@@ -12895,7 +12974,7 @@ type PutPrefixRestoreResponse struct {
 
 func (x *PutPrefixRestoreResponse) Reset() {
 	*x = PutPrefixRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[180]
+	mi := &file_api_kiloraft_proto_msgTypes[181]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12907,7 +12986,7 @@ func (x *PutPrefixRestoreResponse) String() string {
 func (*PutPrefixRestoreResponse) ProtoMessage() {}
 
 func (x *PutPrefixRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[180]
+	mi := &file_api_kiloraft_proto_msgTypes[181]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12920,7 +12999,7 @@ func (x *PutPrefixRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutPrefixRestoreResponse.ProtoReflect.Descriptor instead.
 func (*PutPrefixRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{180}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{181}
 }
 
 type ListPrefixRestoresRequest struct {
@@ -12931,7 +13010,7 @@ type ListPrefixRestoresRequest struct {
 
 func (x *ListPrefixRestoresRequest) Reset() {
 	*x = ListPrefixRestoresRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[181]
+	mi := &file_api_kiloraft_proto_msgTypes[182]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12943,7 +13022,7 @@ func (x *ListPrefixRestoresRequest) String() string {
 func (*ListPrefixRestoresRequest) ProtoMessage() {}
 
 func (x *ListPrefixRestoresRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[181]
+	mi := &file_api_kiloraft_proto_msgTypes[182]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12956,7 +13035,7 @@ func (x *ListPrefixRestoresRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPrefixRestoresRequest.ProtoReflect.Descriptor instead.
 func (*ListPrefixRestoresRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{181}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{182}
 }
 
 type ListPrefixRestoresResponse struct {
@@ -12968,7 +13047,7 @@ type ListPrefixRestoresResponse struct {
 
 func (x *ListPrefixRestoresResponse) Reset() {
 	*x = ListPrefixRestoresResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[182]
+	mi := &file_api_kiloraft_proto_msgTypes[183]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12980,7 +13059,7 @@ func (x *ListPrefixRestoresResponse) String() string {
 func (*ListPrefixRestoresResponse) ProtoMessage() {}
 
 func (x *ListPrefixRestoresResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[182]
+	mi := &file_api_kiloraft_proto_msgTypes[183]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12993,7 +13072,7 @@ func (x *ListPrefixRestoresResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPrefixRestoresResponse.ProtoReflect.Descriptor instead.
 func (*ListPrefixRestoresResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{182}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{183}
 }
 
 func (x *ListPrefixRestoresResponse) GetRestores() []*PrefixRestore {
@@ -13014,7 +13093,7 @@ type RemovePrefixRestoreRequest struct {
 
 func (x *RemovePrefixRestoreRequest) Reset() {
 	*x = RemovePrefixRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[183]
+	mi := &file_api_kiloraft_proto_msgTypes[184]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13026,7 +13105,7 @@ func (x *RemovePrefixRestoreRequest) String() string {
 func (*RemovePrefixRestoreRequest) ProtoMessage() {}
 
 func (x *RemovePrefixRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[183]
+	mi := &file_api_kiloraft_proto_msgTypes[184]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13039,7 +13118,7 @@ func (x *RemovePrefixRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePrefixRestoreRequest.ProtoReflect.Descriptor instead.
 func (*RemovePrefixRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{183}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{184}
 }
 
 func (x *RemovePrefixRestoreRequest) GetTarget() []byte {
@@ -13072,7 +13151,7 @@ type RemovePrefixRestoreResponse struct {
 
 func (x *RemovePrefixRestoreResponse) Reset() {
 	*x = RemovePrefixRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[184]
+	mi := &file_api_kiloraft_proto_msgTypes[185]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13084,7 +13163,7 @@ func (x *RemovePrefixRestoreResponse) String() string {
 func (*RemovePrefixRestoreResponse) ProtoMessage() {}
 
 func (x *RemovePrefixRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[184]
+	mi := &file_api_kiloraft_proto_msgTypes[185]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13097,7 +13176,7 @@ func (x *RemovePrefixRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePrefixRestoreResponse.ProtoReflect.Descriptor instead.
 func (*RemovePrefixRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{184}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{185}
 }
 
 func (x *RemovePrefixRestoreResponse) GetRemoved() []*PrefixRestore {
@@ -13122,7 +13201,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_api_kiloraft_proto_msgTypes[185]
+	mi := &file_api_kiloraft_proto_msgTypes[186]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13134,7 +13213,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[185]
+	mi := &file_api_kiloraft_proto_msgTypes[186]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13147,7 +13226,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{185}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{186}
 }
 
 func (x *BackupStatus) GetBackup() *Backup {
@@ -13203,7 +13282,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_api_kiloraft_proto_msgTypes[186]
+	mi := &file_api_kiloraft_proto_msgTypes[187]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13215,7 +13294,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[186]
+	mi := &file_api_kiloraft_proto_msgTypes[187]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13228,7 +13307,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{186}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{187}
 }
 
 func (x *ErrorDetail) GetError() []byte {
@@ -13346,7 +13425,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x04node\x18\x02 \x01(\x04R\x04node\x12\x12\n" +
 	"\x04role\x18\x03 \x01(\rR\x04role\"'\n" +
 	"\rStatusRequest\x12\x16\n" +
-	"\x06shards\x18\x01 \x01(\bR\x06shards\"\xa4\b\n" +
+	"\x06shards\x18\x01 \x01(\bR\x06shards\"\xe6\b\n" +
 	"\x0eStatusResponse\x12\x18\n" +
 	"\ahealthy\x18\x01 \x01(\bR\ahealthy\x12\x1d\n" +
 	"\n" +
@@ -13382,7 +13461,8 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\vgathered_on\x18\x1f \x01(\x04R\n" +
 	"gatheredOn\x124\n" +
 	"\astandby\x18  \x01(\v2\x1a.kiloraft.v1.StandbyStatusR\astandby\x122\n" +
-	"\x15shards_lacking_voters\x18! \x01(\x04R\x13shardsLackingVotersB\x15\n" +
+	"\x15shards_lacking_voters\x18! \x01(\x04R\x13shardsLackingVoters\x12@\n" +
+	"\x0epin_tolerances\x18( \x03(\v2\x19.kiloraft.v1.PinToleranceR\rpinTolerancesB\x15\n" +
 	"\x13_compacted_revision\"\xa9\x01\n" +
 	"\rStandbyStatus\x12\x14\n" +
 	"\x05state\x18\x01 \x01(\tR\x05state\x12\x16\n" +
@@ -14133,12 +14213,17 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x05lines\x18\x01 \x03(\tR\x05lines\x12\x18\n" +
 	"\arunning\x18\x02 \x01(\bR\arunning\x122\n" +
 	"\x06shards\x18\x03 \x03(\v2\x1a.kiloraft.v1.PlacementNoteR\x06shards\x12(\n" +
-	"\x04pins\x18\x04 \x03(\v2\x14.kiloraft.v1.PinInfoR\x04pins\"g\n" +
+	"\x04pins\x18\x04 \x03(\v2\x14.kiloraft.v1.PinInfoR\x04pins\"\xc6\x01\n" +
 	"\x03Pin\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x14\n" +
 	"\x05nodes\x18\x02 \x03(\x04R\x05nodes\x12\x1a\n" +
 	"\blocality\x18\x03 \x01(\tR\blocality\x12\x16\n" +
-	"\x06leader\x18\x04 \x01(\x04R\x06leader\"\xb0\x01\n" +
+	"\x06leader\x18\x04 \x01(\x04R\x06leader\x12'\n" +
+	"\x0fleader_locality\x18\x05 \x01(\tR\x0eleaderLocality\x124\n" +
+	"\x16accept_lower_tolerance\x18\x06 \x01(\bR\x14acceptLowerTolerance\"j\n" +
+	"\fPinTolerance\x12\"\n" +
+	"\x03pin\x18\x01 \x01(\v2\x10.kiloraft.v1.PinR\x03pin\x126\n" +
+	"\bmay_fail\x18\x02 \x01(\v2\x1b.kiloraft.v1.FaultToleranceR\amayFail\"\xb0\x01\n" +
 	"\aPinInfo\x12\"\n" +
 	"\x03pin\x18\x01 \x01(\v2\x10.kiloraft.v1.PinR\x03pin\x12\x14\n" +
 	"\x05known\x18\x02 \x01(\bR\x05known\x12\x14\n" +
@@ -14460,7 +14545,7 @@ func file_api_kiloraft_proto_rawDescGZIP() []byte {
 	return file_api_kiloraft_proto_rawDescData
 }
 
-var file_api_kiloraft_proto_msgTypes = make([]protoimpl.MessageInfo, 190)
+var file_api_kiloraft_proto_msgTypes = make([]protoimpl.MessageInfo, 191)
 var file_api_kiloraft_proto_goTypes = []any{
 	(*CaptureRequest)(nil),              // 0: kiloraft.v1.CaptureRequest
 	(*CaptureResponse)(nil),             // 1: kiloraft.v1.CaptureResponse
@@ -14585,73 +14670,74 @@ var file_api_kiloraft_proto_goTypes = []any{
 	(*ExplainPlacementRequest)(nil),     // 120: kiloraft.v1.ExplainPlacementRequest
 	(*ExplainPlacementResponse)(nil),    // 121: kiloraft.v1.ExplainPlacementResponse
 	(*Pin)(nil),                         // 122: kiloraft.v1.Pin
-	(*PinInfo)(nil),                     // 123: kiloraft.v1.PinInfo
-	(*ListPinsRequest)(nil),             // 124: kiloraft.v1.ListPinsRequest
-	(*ListPinsResponse)(nil),            // 125: kiloraft.v1.ListPinsResponse
-	(*SetPinRequest)(nil),               // 126: kiloraft.v1.SetPinRequest
-	(*SetPinResponse)(nil),              // 127: kiloraft.v1.SetPinResponse
-	(*RemovePinRequest)(nil),            // 128: kiloraft.v1.RemovePinRequest
-	(*RemovePinResponse)(nil),           // 129: kiloraft.v1.RemovePinResponse
-	(*ChangeMembershipRequest)(nil),     // 130: kiloraft.v1.ChangeMembershipRequest
-	(*ChangeMembershipResponse)(nil),    // 131: kiloraft.v1.ChangeMembershipResponse
-	(*SplitShardRequest)(nil),           // 132: kiloraft.v1.SplitShardRequest
-	(*SplitShardResponse)(nil),          // 133: kiloraft.v1.SplitShardResponse
-	(*ShardSplit)(nil),                  // 134: kiloraft.v1.ShardSplit
-	(*PlanSplitRequest)(nil),            // 135: kiloraft.v1.PlanSplitRequest
-	(*PlanSplitResponse)(nil),           // 136: kiloraft.v1.PlanSplitResponse
-	(*SplitPart)(nil),                   // 137: kiloraft.v1.SplitPart
-	(*PrefixRequest)(nil),               // 138: kiloraft.v1.PrefixRequest
-	(*MergePrefixResponse)(nil),         // 139: kiloraft.v1.MergePrefixResponse
-	(*StayingBorder)(nil),               // 140: kiloraft.v1.StayingBorder
-	(*MergeShardsRequest)(nil),          // 141: kiloraft.v1.MergeShardsRequest
-	(*MergeShardsResponse)(nil),         // 142: kiloraft.v1.MergeShardsResponse
-	(*UnsplitShardsRequest)(nil),        // 143: kiloraft.v1.UnsplitShardsRequest
-	(*UnsplitShardsResponse)(nil),       // 144: kiloraft.v1.UnsplitShardsResponse
-	(*Border)(nil),                      // 145: kiloraft.v1.Border
-	(*PeerSplitShardRequest)(nil),       // 146: kiloraft.v1.PeerSplitShardRequest
-	(*PeerSplitShardResponse)(nil),      // 147: kiloraft.v1.PeerSplitShardResponse
-	(*TransferShardRequest)(nil),        // 148: kiloraft.v1.TransferShardRequest
-	(*TransferShardResponse)(nil),       // 149: kiloraft.v1.TransferShardResponse
-	(*ExportPolicyRequest)(nil),         // 150: kiloraft.v1.ExportPolicyRequest
-	(*ExportPolicyResponse)(nil),        // 151: kiloraft.v1.ExportPolicyResponse
-	(*ImportPolicyRequest)(nil),         // 152: kiloraft.v1.ImportPolicyRequest
-	(*ImportPolicyResponse)(nil),        // 153: kiloraft.v1.ImportPolicyResponse
-	(*GrantedLease)(nil),                // 154: kiloraft.v1.GrantedLease
-	(*ExportLeasesRequest)(nil),         // 155: kiloraft.v1.ExportLeasesRequest
-	(*ExportLeasesResponse)(nil),        // 156: kiloraft.v1.ExportLeasesResponse
-	(*ImportLeasesRequest)(nil),         // 157: kiloraft.v1.ImportLeasesRequest
-	(*ImportLeasesResponse)(nil),        // 158: kiloraft.v1.ImportLeasesResponse
-	(*Backup)(nil),                      // 159: kiloraft.v1.Backup
-	(*FullCopy)(nil),                    // 160: kiloraft.v1.FullCopy
-	(*BackupVersion)(nil),               // 161: kiloraft.v1.BackupVersion
-	(*GetBackupRequest)(nil),            // 162: kiloraft.v1.GetBackupRequest
-	(*GetBackupResponse)(nil),           // 163: kiloraft.v1.GetBackupResponse
-	(*UpdateBackupRequest)(nil),         // 164: kiloraft.v1.UpdateBackupRequest
-	(*UpdateBackupResponse)(nil),        // 165: kiloraft.v1.UpdateBackupResponse
-	(*StopBackupRequest)(nil),           // 166: kiloraft.v1.StopBackupRequest
-	(*StopBackupResponse)(nil),          // 167: kiloraft.v1.StopBackupResponse
-	(*Restore)(nil),                     // 168: kiloraft.v1.Restore
-	(*RestoreProgress)(nil),             // 169: kiloraft.v1.RestoreProgress
-	(*BeginRestoreRequest)(nil),         // 170: kiloraft.v1.BeginRestoreRequest
-	(*BeginRestoreResponse)(nil),        // 171: kiloraft.v1.BeginRestoreResponse
-	(*GetRestoreRequest)(nil),           // 172: kiloraft.v1.GetRestoreRequest
-	(*GetRestoreResponse)(nil),          // 173: kiloraft.v1.GetRestoreResponse
-	(*UpdateRestoreRequest)(nil),        // 174: kiloraft.v1.UpdateRestoreRequest
-	(*UpdateRestoreResponse)(nil),       // 175: kiloraft.v1.UpdateRestoreResponse
-	(*EndRestoreRequest)(nil),           // 176: kiloraft.v1.EndRestoreRequest
-	(*EndRestoreResponse)(nil),          // 177: kiloraft.v1.EndRestoreResponse
-	(*PrefixRestore)(nil),               // 178: kiloraft.v1.PrefixRestore
-	(*PutPrefixRestoreRequest)(nil),     // 179: kiloraft.v1.PutPrefixRestoreRequest
-	(*PutPrefixRestoreResponse)(nil),    // 180: kiloraft.v1.PutPrefixRestoreResponse
-	(*ListPrefixRestoresRequest)(nil),   // 181: kiloraft.v1.ListPrefixRestoresRequest
-	(*ListPrefixRestoresResponse)(nil),  // 182: kiloraft.v1.ListPrefixRestoresResponse
-	(*RemovePrefixRestoreRequest)(nil),  // 183: kiloraft.v1.RemovePrefixRestoreRequest
-	(*RemovePrefixRestoreResponse)(nil), // 184: kiloraft.v1.RemovePrefixRestoreResponse
-	(*BackupStatus)(nil),                // 185: kiloraft.v1.BackupStatus
-	(*ErrorDetail)(nil),                 // 186: kiloraft.v1.ErrorDetail
-	nil,                                 // 187: kiloraft.v1.NodeInfo.CountersEntry
-	nil,                                 // 188: kiloraft.v1.NodeInfo.GaugesEntry
-	nil,                                 // 189: kiloraft.v1.NodeReportRequest.SnapshotLimitsEntry
+	(*PinTolerance)(nil),                // 123: kiloraft.v1.PinTolerance
+	(*PinInfo)(nil),                     // 124: kiloraft.v1.PinInfo
+	(*ListPinsRequest)(nil),             // 125: kiloraft.v1.ListPinsRequest
+	(*ListPinsResponse)(nil),            // 126: kiloraft.v1.ListPinsResponse
+	(*SetPinRequest)(nil),               // 127: kiloraft.v1.SetPinRequest
+	(*SetPinResponse)(nil),              // 128: kiloraft.v1.SetPinResponse
+	(*RemovePinRequest)(nil),            // 129: kiloraft.v1.RemovePinRequest
+	(*RemovePinResponse)(nil),           // 130: kiloraft.v1.RemovePinResponse
+	(*ChangeMembershipRequest)(nil),     // 131: kiloraft.v1.ChangeMembershipRequest
+	(*ChangeMembershipResponse)(nil),    // 132: kiloraft.v1.ChangeMembershipResponse
+	(*SplitShardRequest)(nil),           // 133: kiloraft.v1.SplitShardRequest
+	(*SplitShardResponse)(nil),          // 134: kiloraft.v1.SplitShardResponse
+	(*ShardSplit)(nil),                  // 135: kiloraft.v1.ShardSplit
+	(*PlanSplitRequest)(nil),            // 136: kiloraft.v1.PlanSplitRequest
+	(*PlanSplitResponse)(nil),           // 137: kiloraft.v1.PlanSplitResponse
+	(*SplitPart)(nil),                   // 138: kiloraft.v1.SplitPart
+	(*PrefixRequest)(nil),               // 139: kiloraft.v1.PrefixRequest
+	(*MergePrefixResponse)(nil),         // 140: kiloraft.v1.MergePrefixResponse
+	(*StayingBorder)(nil),               // 141: kiloraft.v1.StayingBorder
+	(*MergeShardsRequest)(nil),          // 142: kiloraft.v1.MergeShardsRequest
+	(*MergeShardsResponse)(nil),         // 143: kiloraft.v1.MergeShardsResponse
+	(*UnsplitShardsRequest)(nil),        // 144: kiloraft.v1.UnsplitShardsRequest
+	(*UnsplitShardsResponse)(nil),       // 145: kiloraft.v1.UnsplitShardsResponse
+	(*Border)(nil),                      // 146: kiloraft.v1.Border
+	(*PeerSplitShardRequest)(nil),       // 147: kiloraft.v1.PeerSplitShardRequest
+	(*PeerSplitShardResponse)(nil),      // 148: kiloraft.v1.PeerSplitShardResponse
+	(*TransferShardRequest)(nil),        // 149: kiloraft.v1.TransferShardRequest
+	(*TransferShardResponse)(nil),       // 150: kiloraft.v1.TransferShardResponse
+	(*ExportPolicyRequest)(nil),         // 151: kiloraft.v1.ExportPolicyRequest
+	(*ExportPolicyResponse)(nil),        // 152: kiloraft.v1.ExportPolicyResponse
+	(*ImportPolicyRequest)(nil),         // 153: kiloraft.v1.ImportPolicyRequest
+	(*ImportPolicyResponse)(nil),        // 154: kiloraft.v1.ImportPolicyResponse
+	(*GrantedLease)(nil),                // 155: kiloraft.v1.GrantedLease
+	(*ExportLeasesRequest)(nil),         // 156: kiloraft.v1.ExportLeasesRequest
+	(*ExportLeasesResponse)(nil),        // 157: kiloraft.v1.ExportLeasesResponse
+	(*ImportLeasesRequest)(nil),         // 158: kiloraft.v1.ImportLeasesRequest
+	(*ImportLeasesResponse)(nil),        // 159: kiloraft.v1.ImportLeasesResponse
+	(*Backup)(nil),                      // 160: kiloraft.v1.Backup
+	(*FullCopy)(nil),                    // 161: kiloraft.v1.FullCopy
+	(*BackupVersion)(nil),               // 162: kiloraft.v1.BackupVersion
+	(*GetBackupRequest)(nil),            // 163: kiloraft.v1.GetBackupRequest
+	(*GetBackupResponse)(nil),           // 164: kiloraft.v1.GetBackupResponse
+	(*UpdateBackupRequest)(nil),         // 165: kiloraft.v1.UpdateBackupRequest
+	(*UpdateBackupResponse)(nil),        // 166: kiloraft.v1.UpdateBackupResponse
+	(*StopBackupRequest)(nil),           // 167: kiloraft.v1.StopBackupRequest
+	(*StopBackupResponse)(nil),          // 168: kiloraft.v1.StopBackupResponse
+	(*Restore)(nil),                     // 169: kiloraft.v1.Restore
+	(*RestoreProgress)(nil),             // 170: kiloraft.v1.RestoreProgress
+	(*BeginRestoreRequest)(nil),         // 171: kiloraft.v1.BeginRestoreRequest
+	(*BeginRestoreResponse)(nil),        // 172: kiloraft.v1.BeginRestoreResponse
+	(*GetRestoreRequest)(nil),           // 173: kiloraft.v1.GetRestoreRequest
+	(*GetRestoreResponse)(nil),          // 174: kiloraft.v1.GetRestoreResponse
+	(*UpdateRestoreRequest)(nil),        // 175: kiloraft.v1.UpdateRestoreRequest
+	(*UpdateRestoreResponse)(nil),       // 176: kiloraft.v1.UpdateRestoreResponse
+	(*EndRestoreRequest)(nil),           // 177: kiloraft.v1.EndRestoreRequest
+	(*EndRestoreResponse)(nil),          // 178: kiloraft.v1.EndRestoreResponse
+	(*PrefixRestore)(nil),               // 179: kiloraft.v1.PrefixRestore
+	(*PutPrefixRestoreRequest)(nil),     // 180: kiloraft.v1.PutPrefixRestoreRequest
+	(*PutPrefixRestoreResponse)(nil),    // 181: kiloraft.v1.PutPrefixRestoreResponse
+	(*ListPrefixRestoresRequest)(nil),   // 182: kiloraft.v1.ListPrefixRestoresRequest
+	(*ListPrefixRestoresResponse)(nil),  // 183: kiloraft.v1.ListPrefixRestoresResponse
+	(*RemovePrefixRestoreRequest)(nil),  // 184: kiloraft.v1.RemovePrefixRestoreRequest
+	(*RemovePrefixRestoreResponse)(nil), // 185: kiloraft.v1.RemovePrefixRestoreResponse
+	(*BackupStatus)(nil),                // 186: kiloraft.v1.BackupStatus
+	(*ErrorDetail)(nil),                 // 187: kiloraft.v1.ErrorDetail
+	nil,                                 // 188: kiloraft.v1.NodeInfo.CountersEntry
+	nil,                                 // 189: kiloraft.v1.NodeInfo.GaugesEntry
+	nil,                                 // 190: kiloraft.v1.NodeReportRequest.SnapshotLimitsEntry
 }
 var file_api_kiloraft_proto_depIdxs = []int32{
 	7,   // 0: kiloraft.v1.InfoRequest.member_call:type_name -> kiloraft.v1.MemberCall
@@ -14665,267 +14751,270 @@ var file_api_kiloraft_proto_depIdxs = []int32{
 	16,  // 8: kiloraft.v1.Merge.right_epoch:type_name -> kiloraft.v1.Epoch
 	28,  // 9: kiloraft.v1.StatusResponse.node_infos:type_name -> kiloraft.v1.NodeInfo
 	37,  // 10: kiloraft.v1.StatusResponse.shard_infos:type_name -> kiloraft.v1.ShardInfo
-	185, // 11: kiloraft.v1.StatusResponse.backup:type_name -> kiloraft.v1.BackupStatus
+	186, // 11: kiloraft.v1.StatusResponse.backup:type_name -> kiloraft.v1.BackupStatus
 	67,  // 12: kiloraft.v1.StatusResponse.limits:type_name -> kiloraft.v1.LimitInfo
 	23,  // 13: kiloraft.v1.StatusResponse.may_fail:type_name -> kiloraft.v1.FaultTolerance
 	22,  // 14: kiloraft.v1.StatusResponse.standby:type_name -> kiloraft.v1.StandbyStatus
-	28,  // 15: kiloraft.v1.ListNodesResponse.nodes:type_name -> kiloraft.v1.NodeInfo
-	187, // 16: kiloraft.v1.NodeInfo.counters:type_name -> kiloraft.v1.NodeInfo.CountersEntry
-	188, // 17: kiloraft.v1.NodeInfo.gauges:type_name -> kiloraft.v1.NodeInfo.GaugesEntry
-	34,  // 18: kiloraft.v1.NodeInfo.large_keys:type_name -> kiloraft.v1.LargeKey
-	33,  // 19: kiloraft.v1.NodeInfo.processors:type_name -> kiloraft.v1.Processors
-	9,   // 20: kiloraft.v1.NodeInfo.cluster_versions:type_name -> kiloraft.v1.ClusterVersions
-	32,  // 21: kiloraft.v1.NodeInfo.refused_stores:type_name -> kiloraft.v1.RefusedStore
-	31,  // 22: kiloraft.v1.NodeInfo.broken_links:type_name -> kiloraft.v1.BrokenLink
-	30,  // 23: kiloraft.v1.NodeInfo.recurring_refusals:type_name -> kiloraft.v1.RecurringRefusal
-	105, // 24: kiloraft.v1.NodeInfo.round_trips:type_name -> kiloraft.v1.PeerRoundTrip
-	106, // 25: kiloraft.v1.NodeInfo.slow_peers:type_name -> kiloraft.v1.SlowPeer
-	29,  // 26: kiloraft.v1.NodeInfo.expiring_certificates:type_name -> kiloraft.v1.ExpiringCertificate
-	37,  // 27: kiloraft.v1.ListShardsResponse.shards:type_name -> kiloraft.v1.ShardInfo
-	17,  // 28: kiloraft.v1.ShardInfo.descriptor:type_name -> kiloraft.v1.Descriptor
-	38,  // 29: kiloraft.v1.ShardInfo.replicas:type_name -> kiloraft.v1.ReplicaInfo
-	17,  // 30: kiloraft.v1.ReplicaInfo.descriptor:type_name -> kiloraft.v1.Descriptor
-	46,  // 31: kiloraft.v1.ReplicaInfo.progress:type_name -> kiloraft.v1.MemberProgress
-	44,  // 32: kiloraft.v1.ReplicaInfo.check:type_name -> kiloraft.v1.ReplicaCheck
-	45,  // 33: kiloraft.v1.ReplicaInfo.snapshot_size:type_name -> kiloraft.v1.SnapshotSize
-	43,  // 34: kiloraft.v1.ReplicaInfo.hot_keys:type_name -> kiloraft.v1.HotKey
-	40,  // 35: kiloraft.v1.ReplicaInfo.old_parts:type_name -> kiloraft.v1.OldParts
-	39,  // 36: kiloraft.v1.ReplicaInfo.sweeps:type_name -> kiloraft.v1.Sweep
-	41,  // 37: kiloraft.v1.OldParts.oldest:type_name -> kiloraft.v1.HeldPart
-	42,  // 38: kiloraft.v1.OldParts.keys:type_name -> kiloraft.v1.BlockedKeys
-	50,  // 39: kiloraft.v1.HistoryResponse.timeline:type_name -> kiloraft.v1.Timeline
-	52,  // 40: kiloraft.v1.HistoryResponse.cluster:type_name -> kiloraft.v1.Series
-	49,  // 41: kiloraft.v1.HistoryResponse.events:type_name -> kiloraft.v1.ClusterEvent
-	60,  // 42: kiloraft.v1.ClusterEvent.shard_event:type_name -> kiloraft.v1.ShardEvent
-	51,  // 43: kiloraft.v1.Timeline.nodes:type_name -> kiloraft.v1.HistoryNode
-	52,  // 44: kiloraft.v1.HistoryNode.series:type_name -> kiloraft.v1.Series
-	55,  // 45: kiloraft.v1.CallersResponse.callers:type_name -> kiloraft.v1.CallerRow
-	50,  // 46: kiloraft.v1.HeatMapResponse.timeline:type_name -> kiloraft.v1.Timeline
-	58,  // 47: kiloraft.v1.HeatMapResponse.rows:type_name -> kiloraft.v1.HeatRow
-	59,  // 48: kiloraft.v1.HeatMapResponse.events:type_name -> kiloraft.v1.HeatEvent
-	60,  // 49: kiloraft.v1.HeatEvent.event:type_name -> kiloraft.v1.ShardEvent
-	53,  // 50: kiloraft.v1.NodeHistoryRequest.callers:type_name -> kiloraft.v1.CallersRequest
-	63,  // 51: kiloraft.v1.NodeHistoryResponse.steps:type_name -> kiloraft.v1.NodeStep
-	43,  // 52: kiloraft.v1.NodeHistoryResponse.keys:type_name -> kiloraft.v1.HotKey
-	60,  // 53: kiloraft.v1.NodeHistoryResponse.events:type_name -> kiloraft.v1.ShardEvent
-	62,  // 54: kiloraft.v1.NodeHistoryResponse.copies:type_name -> kiloraft.v1.NodeHistoryResponse
-	49,  // 55: kiloraft.v1.NodeHistoryResponse.cluster_events:type_name -> kiloraft.v1.ClusterEvent
-	54,  // 56: kiloraft.v1.NodeHistoryResponse.callers:type_name -> kiloraft.v1.CallersResponse
-	65,  // 57: kiloraft.v1.NodeStep.reads:type_name -> kiloraft.v1.Latencies
-	65,  // 58: kiloraft.v1.NodeStep.writes:type_name -> kiloraft.v1.Latencies
-	64,  // 59: kiloraft.v1.NodeStep.keys:type_name -> kiloraft.v1.StepKeys
-	65,  // 60: kiloraft.v1.NodeStep.client_reads:type_name -> kiloraft.v1.Latencies
-	65,  // 61: kiloraft.v1.NodeStep.client_writes:type_name -> kiloraft.v1.Latencies
-	66,  // 62: kiloraft.v1.LimitInfo.limit:type_name -> kiloraft.v1.Limit
-	68,  // 63: kiloraft.v1.LimitInfo.quota:type_name -> kiloraft.v1.QuotaUse
-	71,  // 64: kiloraft.v1.LimitInfo.rate:type_name -> kiloraft.v1.RateUse
-	67,  // 65: kiloraft.v1.ListLimitsResponse.limits:type_name -> kiloraft.v1.LimitInfo
-	66,  // 66: kiloraft.v1.SetLimitResponse.limit:type_name -> kiloraft.v1.Limit
-	66,  // 67: kiloraft.v1.SetLimitResponse.previous:type_name -> kiloraft.v1.Limit
-	66,  // 68: kiloraft.v1.RemoveLimitResponse.removed:type_name -> kiloraft.v1.Limit
-	66,  // 69: kiloraft.v1.ImportLimitsRequest.limits:type_name -> kiloraft.v1.Limit
-	66,  // 70: kiloraft.v1.ImportLimitsResponse.left_out:type_name -> kiloraft.v1.Limit
-	80,  // 71: kiloraft.v1.ListSettingsResponse.settings:type_name -> kiloraft.v1.Setting
-	80,  // 72: kiloraft.v1.SetSettingResponse.setting:type_name -> kiloraft.v1.Setting
-	87,  // 73: kiloraft.v1.UsageResponse.usage:type_name -> kiloraft.v1.PrefixUsage
-	87,  // 74: kiloraft.v1.PrefixUsage.children:type_name -> kiloraft.v1.PrefixUsage
-	91,  // 75: kiloraft.v1.InspectKeyResponse.versions:type_name -> kiloraft.v1.KeyVersion
-	41,  // 76: kiloraft.v1.InspectKeyResponse.parts:type_name -> kiloraft.v1.HeldPart
-	90,  // 77: kiloraft.v1.InspectKeyResponse.decisions:type_name -> kiloraft.v1.KeyDecision
-	94,  // 78: kiloraft.v1.TransferLeaderResponse.forecast:type_name -> kiloraft.v1.Forecast
-	95,  // 79: kiloraft.v1.Forecast.changes:type_name -> kiloraft.v1.ForecastChange
-	10,  // 80: kiloraft.v1.JoinResponse.nodes:type_name -> kiloraft.v1.NodeAddress
-	101, // 81: kiloraft.v1.NodeReportRequest.quotas:type_name -> kiloraft.v1.QuotaPoll
-	100, // 82: kiloraft.v1.NodeReportRequest.differences:type_name -> kiloraft.v1.Differences
-	99,  // 83: kiloraft.v1.NodeReportRequest.filter:type_name -> kiloraft.v1.ShardFilter
-	189, // 84: kiloraft.v1.NodeReportRequest.snapshot_limits:type_name -> kiloraft.v1.NodeReportRequest.SnapshotLimitsEntry
-	102, // 85: kiloraft.v1.QuotaPoll.segments:type_name -> kiloraft.v1.QuotaSegment
-	28,  // 86: kiloraft.v1.NodeReportResponse.node:type_name -> kiloraft.v1.NodeInfo
-	38,  // 87: kiloraft.v1.NodeReportResponse.replicas:type_name -> kiloraft.v1.ReplicaInfo
-	107, // 88: kiloraft.v1.NodeReportResponse.placement:type_name -> kiloraft.v1.PlacementReport
-	106, // 89: kiloraft.v1.NodeReportResponse.slow_peers:type_name -> kiloraft.v1.SlowPeer
-	103, // 90: kiloraft.v1.NodeReportResponse.quota_tallies:type_name -> kiloraft.v1.QuotaTally
-	67,  // 91: kiloraft.v1.NodeReportResponse.quotas:type_name -> kiloraft.v1.LimitInfo
-	67,  // 92: kiloraft.v1.NodeReportResponse.rates:type_name -> kiloraft.v1.LimitInfo
-	105, // 93: kiloraft.v1.NodeReportResponse.round_trips:type_name -> kiloraft.v1.PeerRoundTrip
-	108, // 94: kiloraft.v1.PlacementReport.nodes:type_name -> kiloraft.v1.PlacementNode
-	109, // 95: kiloraft.v1.PlacementReport.shards:type_name -> kiloraft.v1.PlacementNote
-	109, // 96: kiloraft.v1.PlacementReport.operations:type_name -> kiloraft.v1.PlacementNote
-	123, // 97: kiloraft.v1.PlacementReport.pins:type_name -> kiloraft.v1.PinInfo
-	117, // 98: kiloraft.v1.OperationResponse.operation:type_name -> kiloraft.v1.Operation
-	94,  // 99: kiloraft.v1.OperationResponse.forecast:type_name -> kiloraft.v1.Forecast
-	117, // 100: kiloraft.v1.ListOperationsResponse.operations:type_name -> kiloraft.v1.Operation
-	117, // 101: kiloraft.v1.ScatterShardsResponse.operations:type_name -> kiloraft.v1.Operation
-	109, // 102: kiloraft.v1.ScatterShardsResponse.refused:type_name -> kiloraft.v1.PlacementNote
-	109, // 103: kiloraft.v1.ExplainPlacementResponse.shards:type_name -> kiloraft.v1.PlacementNote
-	123, // 104: kiloraft.v1.ExplainPlacementResponse.pins:type_name -> kiloraft.v1.PinInfo
-	122, // 105: kiloraft.v1.PinInfo.pin:type_name -> kiloraft.v1.Pin
-	123, // 106: kiloraft.v1.ListPinsResponse.pins:type_name -> kiloraft.v1.PinInfo
-	122, // 107: kiloraft.v1.SetPinRequest.pin:type_name -> kiloraft.v1.Pin
-	122, // 108: kiloraft.v1.SetPinResponse.previous:type_name -> kiloraft.v1.Pin
-	94,  // 109: kiloraft.v1.SetPinResponse.forecast:type_name -> kiloraft.v1.Forecast
-	122, // 110: kiloraft.v1.RemovePinResponse.removed:type_name -> kiloraft.v1.Pin
-	122, // 111: kiloraft.v1.RemovePinResponse.enclosing:type_name -> kiloraft.v1.Pin
-	17,  // 112: kiloraft.v1.ChangeMembershipResponse.descriptor:type_name -> kiloraft.v1.Descriptor
-	134, // 113: kiloraft.v1.SplitShardResponse.splits:type_name -> kiloraft.v1.ShardSplit
-	17,  // 114: kiloraft.v1.ShardSplit.parent:type_name -> kiloraft.v1.Descriptor
-	17,  // 115: kiloraft.v1.ShardSplit.child:type_name -> kiloraft.v1.Descriptor
-	137, // 116: kiloraft.v1.PlanSplitResponse.parts:type_name -> kiloraft.v1.SplitPart
-	117, // 117: kiloraft.v1.MergePrefixResponse.operations:type_name -> kiloraft.v1.Operation
-	140, // 118: kiloraft.v1.MergePrefixResponse.staying:type_name -> kiloraft.v1.StayingBorder
-	117, // 119: kiloraft.v1.MergeShardsResponse.operation:type_name -> kiloraft.v1.Operation
-	94,  // 120: kiloraft.v1.MergeShardsResponse.forecast:type_name -> kiloraft.v1.Forecast
-	17,  // 121: kiloraft.v1.MergeShardsResponse.left:type_name -> kiloraft.v1.Descriptor
-	17,  // 122: kiloraft.v1.MergeShardsResponse.right:type_name -> kiloraft.v1.Descriptor
-	145, // 123: kiloraft.v1.UnsplitShardsResponse.borders:type_name -> kiloraft.v1.Border
-	16,  // 124: kiloraft.v1.PeerSplitShardRequest.epoch:type_name -> kiloraft.v1.Epoch
-	17,  // 125: kiloraft.v1.PeerSplitShardResponse.parent:type_name -> kiloraft.v1.Descriptor
-	17,  // 126: kiloraft.v1.PeerSplitShardResponse.children:type_name -> kiloraft.v1.Descriptor
-	154, // 127: kiloraft.v1.ExportLeasesResponse.leases:type_name -> kiloraft.v1.GrantedLease
-	154, // 128: kiloraft.v1.ImportLeasesRequest.leases:type_name -> kiloraft.v1.GrantedLease
-	160, // 129: kiloraft.v1.Backup.copy:type_name -> kiloraft.v1.FullCopy
-	159, // 130: kiloraft.v1.GetBackupResponse.backup:type_name -> kiloraft.v1.Backup
-	161, // 131: kiloraft.v1.GetBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
-	161, // 132: kiloraft.v1.UpdateBackupRequest.expected:type_name -> kiloraft.v1.BackupVersion
-	159, // 133: kiloraft.v1.UpdateBackupRequest.backup:type_name -> kiloraft.v1.Backup
-	159, // 134: kiloraft.v1.UpdateBackupResponse.backup:type_name -> kiloraft.v1.Backup
-	161, // 135: kiloraft.v1.UpdateBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
-	159, // 136: kiloraft.v1.StopBackupResponse.stopped:type_name -> kiloraft.v1.Backup
-	169, // 137: kiloraft.v1.Restore.progress:type_name -> kiloraft.v1.RestoreProgress
-	168, // 138: kiloraft.v1.BeginRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	168, // 139: kiloraft.v1.GetRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	169, // 140: kiloraft.v1.UpdateRestoreRequest.progress:type_name -> kiloraft.v1.RestoreProgress
-	168, // 141: kiloraft.v1.UpdateRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	178, // 142: kiloraft.v1.PutPrefixRestoreRequest.restore:type_name -> kiloraft.v1.PrefixRestore
-	178, // 143: kiloraft.v1.ListPrefixRestoresResponse.restores:type_name -> kiloraft.v1.PrefixRestore
-	178, // 144: kiloraft.v1.RemovePrefixRestoreRequest.replaced:type_name -> kiloraft.v1.PrefixRestore
-	178, // 145: kiloraft.v1.RemovePrefixRestoreResponse.removed:type_name -> kiloraft.v1.PrefixRestore
-	159, // 146: kiloraft.v1.BackupStatus.backup:type_name -> kiloraft.v1.Backup
-	168, // 147: kiloraft.v1.BackupStatus.restore:type_name -> kiloraft.v1.Restore
-	178, // 148: kiloraft.v1.BackupStatus.prefix_restores:type_name -> kiloraft.v1.PrefixRestore
-	6,   // 149: kiloraft.v1.Cluster.Info:input_type -> kiloraft.v1.InfoRequest
-	20,  // 150: kiloraft.v1.Cluster.Status:input_type -> kiloraft.v1.StatusRequest
-	26,  // 151: kiloraft.v1.Cluster.ListNodes:input_type -> kiloraft.v1.ListNodesRequest
-	35,  // 152: kiloraft.v1.Cluster.ListShards:input_type -> kiloraft.v1.ListShardsRequest
-	47,  // 153: kiloraft.v1.Cluster.History:input_type -> kiloraft.v1.HistoryRequest
-	56,  // 154: kiloraft.v1.Cluster.HeatMap:input_type -> kiloraft.v1.HeatMapRequest
-	78,  // 155: kiloraft.v1.Cluster.ListSettings:input_type -> kiloraft.v1.ListSettingsRequest
-	69,  // 156: kiloraft.v1.Cluster.ListLimits:input_type -> kiloraft.v1.ListLimitsRequest
-	88,  // 157: kiloraft.v1.Cluster.InspectKey:input_type -> kiloraft.v1.InspectKeyRequest
-	85,  // 158: kiloraft.v1.Cluster.Usage:input_type -> kiloraft.v1.UsageRequest
-	115, // 159: kiloraft.v1.Cluster.ListOperations:input_type -> kiloraft.v1.ListOperationsRequest
-	120, // 160: kiloraft.v1.Cluster.ExplainPlacement:input_type -> kiloraft.v1.ExplainPlacementRequest
-	124, // 161: kiloraft.v1.Cluster.ListPins:input_type -> kiloraft.v1.ListPinsRequest
-	53,  // 162: kiloraft.v1.Diagnosis.Callers:input_type -> kiloraft.v1.CallersRequest
-	135, // 163: kiloraft.v1.Diagnosis.PlanSplit:input_type -> kiloraft.v1.PlanSplitRequest
-	12,  // 164: kiloraft.v1.Admin.Init:input_type -> kiloraft.v1.InitRequest
-	92,  // 165: kiloraft.v1.Admin.TransferLeader:input_type -> kiloraft.v1.TransferLeaderRequest
-	81,  // 166: kiloraft.v1.Admin.SetSetting:input_type -> kiloraft.v1.SetSettingRequest
-	72,  // 167: kiloraft.v1.Admin.SetLimit:input_type -> kiloraft.v1.SetLimitRequest
-	74,  // 168: kiloraft.v1.Admin.RemoveLimit:input_type -> kiloraft.v1.RemoveLimitRequest
-	126, // 169: kiloraft.v1.Admin.SetPin:input_type -> kiloraft.v1.SetPinRequest
-	128, // 170: kiloraft.v1.Admin.RemovePin:input_type -> kiloraft.v1.RemovePinRequest
-	110, // 171: kiloraft.v1.Admin.ChangeReplicas:input_type -> kiloraft.v1.ChangeReplicasRequest
-	111, // 172: kiloraft.v1.Admin.DrainNode:input_type -> kiloraft.v1.DrainNodeRequest
-	112, // 173: kiloraft.v1.Admin.DecommissionNode:input_type -> kiloraft.v1.DecommissionNodeRequest
-	113, // 174: kiloraft.v1.Admin.CancelOperation:input_type -> kiloraft.v1.CancelOperationRequest
-	118, // 175: kiloraft.v1.Admin.ScatterShards:input_type -> kiloraft.v1.ScatterShardsRequest
-	138, // 176: kiloraft.v1.Admin.ScatterPrefix:input_type -> kiloraft.v1.PrefixRequest
-	83,  // 177: kiloraft.v1.Admin.CheckShard:input_type -> kiloraft.v1.CheckShardRequest
-	132, // 178: kiloraft.v1.Admin.SplitShard:input_type -> kiloraft.v1.SplitShardRequest
-	141, // 179: kiloraft.v1.Admin.MergeShards:input_type -> kiloraft.v1.MergeShardsRequest
-	138, // 180: kiloraft.v1.Admin.MergePrefix:input_type -> kiloraft.v1.PrefixRequest
-	143, // 181: kiloraft.v1.Admin.UnsplitShards:input_type -> kiloraft.v1.UnsplitShardsRequest
-	24,  // 182: kiloraft.v1.Admin.AdvanceRevision:input_type -> kiloraft.v1.AdvanceRevisionRequest
-	14,  // 183: kiloraft.v1.Admin.FinalizeUpgrade:input_type -> kiloraft.v1.FinalizeUpgradeRequest
-	150, // 184: kiloraft.v1.Admin.ExportPolicy:input_type -> kiloraft.v1.ExportPolicyRequest
-	155, // 185: kiloraft.v1.Admin.ExportLeases:input_type -> kiloraft.v1.ExportLeasesRequest
-	162, // 186: kiloraft.v1.Admin.GetBackup:input_type -> kiloraft.v1.GetBackupRequest
-	164, // 187: kiloraft.v1.Admin.UpdateBackup:input_type -> kiloraft.v1.UpdateBackupRequest
-	166, // 188: kiloraft.v1.Admin.StopBackup:input_type -> kiloraft.v1.StopBackupRequest
-	170, // 189: kiloraft.v1.Admin.BeginRestore:input_type -> kiloraft.v1.BeginRestoreRequest
-	172, // 190: kiloraft.v1.Admin.GetRestore:input_type -> kiloraft.v1.GetRestoreRequest
-	174, // 191: kiloraft.v1.Admin.UpdateRestore:input_type -> kiloraft.v1.UpdateRestoreRequest
-	157, // 192: kiloraft.v1.Admin.ImportLeases:input_type -> kiloraft.v1.ImportLeasesRequest
-	152, // 193: kiloraft.v1.Admin.ImportPolicy:input_type -> kiloraft.v1.ImportPolicyRequest
-	76,  // 194: kiloraft.v1.Admin.ImportLimits:input_type -> kiloraft.v1.ImportLimitsRequest
-	176, // 195: kiloraft.v1.Admin.EndRestore:input_type -> kiloraft.v1.EndRestoreRequest
-	179, // 196: kiloraft.v1.Admin.PutPrefixRestore:input_type -> kiloraft.v1.PutPrefixRestoreRequest
-	181, // 197: kiloraft.v1.Admin.ListPrefixRestores:input_type -> kiloraft.v1.ListPrefixRestoresRequest
-	183, // 198: kiloraft.v1.Admin.RemovePrefixRestore:input_type -> kiloraft.v1.RemovePrefixRestoreRequest
-	96,  // 199: kiloraft.v1.Peer.Join:input_type -> kiloraft.v1.JoinRequest
-	98,  // 200: kiloraft.v1.Peer.NodeReport:input_type -> kiloraft.v1.NodeReportRequest
-	61,  // 201: kiloraft.v1.Peer.NodeHistory:input_type -> kiloraft.v1.NodeHistoryRequest
-	130, // 202: kiloraft.v1.Peer.ChangeMembership:input_type -> kiloraft.v1.ChangeMembershipRequest
-	146, // 203: kiloraft.v1.Peer.SplitShard:input_type -> kiloraft.v1.PeerSplitShardRequest
-	148, // 204: kiloraft.v1.Peer.TransferShard:input_type -> kiloraft.v1.TransferShardRequest
-	2,   // 205: kiloraft.v1.Peer.RefreshPolicy:input_type -> kiloraft.v1.RefreshPolicyRequest
-	4,   // 206: kiloraft.v1.Peer.RefreshLimits:input_type -> kiloraft.v1.RefreshLimitsRequest
-	0,   // 207: kiloraft.v1.Debug.Capture:input_type -> kiloraft.v1.CaptureRequest
-	8,   // 208: kiloraft.v1.Cluster.Info:output_type -> kiloraft.v1.InfoResponse
-	21,  // 209: kiloraft.v1.Cluster.Status:output_type -> kiloraft.v1.StatusResponse
-	27,  // 210: kiloraft.v1.Cluster.ListNodes:output_type -> kiloraft.v1.ListNodesResponse
-	36,  // 211: kiloraft.v1.Cluster.ListShards:output_type -> kiloraft.v1.ListShardsResponse
-	48,  // 212: kiloraft.v1.Cluster.History:output_type -> kiloraft.v1.HistoryResponse
-	57,  // 213: kiloraft.v1.Cluster.HeatMap:output_type -> kiloraft.v1.HeatMapResponse
-	79,  // 214: kiloraft.v1.Cluster.ListSettings:output_type -> kiloraft.v1.ListSettingsResponse
-	70,  // 215: kiloraft.v1.Cluster.ListLimits:output_type -> kiloraft.v1.ListLimitsResponse
-	89,  // 216: kiloraft.v1.Cluster.InspectKey:output_type -> kiloraft.v1.InspectKeyResponse
-	86,  // 217: kiloraft.v1.Cluster.Usage:output_type -> kiloraft.v1.UsageResponse
-	116, // 218: kiloraft.v1.Cluster.ListOperations:output_type -> kiloraft.v1.ListOperationsResponse
-	121, // 219: kiloraft.v1.Cluster.ExplainPlacement:output_type -> kiloraft.v1.ExplainPlacementResponse
-	125, // 220: kiloraft.v1.Cluster.ListPins:output_type -> kiloraft.v1.ListPinsResponse
-	54,  // 221: kiloraft.v1.Diagnosis.Callers:output_type -> kiloraft.v1.CallersResponse
-	136, // 222: kiloraft.v1.Diagnosis.PlanSplit:output_type -> kiloraft.v1.PlanSplitResponse
-	13,  // 223: kiloraft.v1.Admin.Init:output_type -> kiloraft.v1.InitResponse
-	93,  // 224: kiloraft.v1.Admin.TransferLeader:output_type -> kiloraft.v1.TransferLeaderResponse
-	82,  // 225: kiloraft.v1.Admin.SetSetting:output_type -> kiloraft.v1.SetSettingResponse
-	73,  // 226: kiloraft.v1.Admin.SetLimit:output_type -> kiloraft.v1.SetLimitResponse
-	75,  // 227: kiloraft.v1.Admin.RemoveLimit:output_type -> kiloraft.v1.RemoveLimitResponse
-	127, // 228: kiloraft.v1.Admin.SetPin:output_type -> kiloraft.v1.SetPinResponse
-	129, // 229: kiloraft.v1.Admin.RemovePin:output_type -> kiloraft.v1.RemovePinResponse
-	114, // 230: kiloraft.v1.Admin.ChangeReplicas:output_type -> kiloraft.v1.OperationResponse
-	114, // 231: kiloraft.v1.Admin.DrainNode:output_type -> kiloraft.v1.OperationResponse
-	114, // 232: kiloraft.v1.Admin.DecommissionNode:output_type -> kiloraft.v1.OperationResponse
-	114, // 233: kiloraft.v1.Admin.CancelOperation:output_type -> kiloraft.v1.OperationResponse
-	119, // 234: kiloraft.v1.Admin.ScatterShards:output_type -> kiloraft.v1.ScatterShardsResponse
-	119, // 235: kiloraft.v1.Admin.ScatterPrefix:output_type -> kiloraft.v1.ScatterShardsResponse
-	84,  // 236: kiloraft.v1.Admin.CheckShard:output_type -> kiloraft.v1.CheckShardResponse
-	133, // 237: kiloraft.v1.Admin.SplitShard:output_type -> kiloraft.v1.SplitShardResponse
-	142, // 238: kiloraft.v1.Admin.MergeShards:output_type -> kiloraft.v1.MergeShardsResponse
-	139, // 239: kiloraft.v1.Admin.MergePrefix:output_type -> kiloraft.v1.MergePrefixResponse
-	144, // 240: kiloraft.v1.Admin.UnsplitShards:output_type -> kiloraft.v1.UnsplitShardsResponse
-	25,  // 241: kiloraft.v1.Admin.AdvanceRevision:output_type -> kiloraft.v1.AdvanceRevisionResponse
-	15,  // 242: kiloraft.v1.Admin.FinalizeUpgrade:output_type -> kiloraft.v1.FinalizeUpgradeResponse
-	151, // 243: kiloraft.v1.Admin.ExportPolicy:output_type -> kiloraft.v1.ExportPolicyResponse
-	156, // 244: kiloraft.v1.Admin.ExportLeases:output_type -> kiloraft.v1.ExportLeasesResponse
-	163, // 245: kiloraft.v1.Admin.GetBackup:output_type -> kiloraft.v1.GetBackupResponse
-	165, // 246: kiloraft.v1.Admin.UpdateBackup:output_type -> kiloraft.v1.UpdateBackupResponse
-	167, // 247: kiloraft.v1.Admin.StopBackup:output_type -> kiloraft.v1.StopBackupResponse
-	171, // 248: kiloraft.v1.Admin.BeginRestore:output_type -> kiloraft.v1.BeginRestoreResponse
-	173, // 249: kiloraft.v1.Admin.GetRestore:output_type -> kiloraft.v1.GetRestoreResponse
-	175, // 250: kiloraft.v1.Admin.UpdateRestore:output_type -> kiloraft.v1.UpdateRestoreResponse
-	158, // 251: kiloraft.v1.Admin.ImportLeases:output_type -> kiloraft.v1.ImportLeasesResponse
-	153, // 252: kiloraft.v1.Admin.ImportPolicy:output_type -> kiloraft.v1.ImportPolicyResponse
-	77,  // 253: kiloraft.v1.Admin.ImportLimits:output_type -> kiloraft.v1.ImportLimitsResponse
-	177, // 254: kiloraft.v1.Admin.EndRestore:output_type -> kiloraft.v1.EndRestoreResponse
-	180, // 255: kiloraft.v1.Admin.PutPrefixRestore:output_type -> kiloraft.v1.PutPrefixRestoreResponse
-	182, // 256: kiloraft.v1.Admin.ListPrefixRestores:output_type -> kiloraft.v1.ListPrefixRestoresResponse
-	184, // 257: kiloraft.v1.Admin.RemovePrefixRestore:output_type -> kiloraft.v1.RemovePrefixRestoreResponse
-	97,  // 258: kiloraft.v1.Peer.Join:output_type -> kiloraft.v1.JoinResponse
-	104, // 259: kiloraft.v1.Peer.NodeReport:output_type -> kiloraft.v1.NodeReportResponse
-	62,  // 260: kiloraft.v1.Peer.NodeHistory:output_type -> kiloraft.v1.NodeHistoryResponse
-	131, // 261: kiloraft.v1.Peer.ChangeMembership:output_type -> kiloraft.v1.ChangeMembershipResponse
-	147, // 262: kiloraft.v1.Peer.SplitShard:output_type -> kiloraft.v1.PeerSplitShardResponse
-	149, // 263: kiloraft.v1.Peer.TransferShard:output_type -> kiloraft.v1.TransferShardResponse
-	3,   // 264: kiloraft.v1.Peer.RefreshPolicy:output_type -> kiloraft.v1.RefreshPolicyResponse
-	5,   // 265: kiloraft.v1.Peer.RefreshLimits:output_type -> kiloraft.v1.RefreshLimitsResponse
-	1,   // 266: kiloraft.v1.Debug.Capture:output_type -> kiloraft.v1.CaptureResponse
-	208, // [208:267] is the sub-list for method output_type
-	149, // [149:208] is the sub-list for method input_type
-	149, // [149:149] is the sub-list for extension type_name
-	149, // [149:149] is the sub-list for extension extendee
-	0,   // [0:149] is the sub-list for field type_name
+	123, // 15: kiloraft.v1.StatusResponse.pin_tolerances:type_name -> kiloraft.v1.PinTolerance
+	28,  // 16: kiloraft.v1.ListNodesResponse.nodes:type_name -> kiloraft.v1.NodeInfo
+	188, // 17: kiloraft.v1.NodeInfo.counters:type_name -> kiloraft.v1.NodeInfo.CountersEntry
+	189, // 18: kiloraft.v1.NodeInfo.gauges:type_name -> kiloraft.v1.NodeInfo.GaugesEntry
+	34,  // 19: kiloraft.v1.NodeInfo.large_keys:type_name -> kiloraft.v1.LargeKey
+	33,  // 20: kiloraft.v1.NodeInfo.processors:type_name -> kiloraft.v1.Processors
+	9,   // 21: kiloraft.v1.NodeInfo.cluster_versions:type_name -> kiloraft.v1.ClusterVersions
+	32,  // 22: kiloraft.v1.NodeInfo.refused_stores:type_name -> kiloraft.v1.RefusedStore
+	31,  // 23: kiloraft.v1.NodeInfo.broken_links:type_name -> kiloraft.v1.BrokenLink
+	30,  // 24: kiloraft.v1.NodeInfo.recurring_refusals:type_name -> kiloraft.v1.RecurringRefusal
+	105, // 25: kiloraft.v1.NodeInfo.round_trips:type_name -> kiloraft.v1.PeerRoundTrip
+	106, // 26: kiloraft.v1.NodeInfo.slow_peers:type_name -> kiloraft.v1.SlowPeer
+	29,  // 27: kiloraft.v1.NodeInfo.expiring_certificates:type_name -> kiloraft.v1.ExpiringCertificate
+	37,  // 28: kiloraft.v1.ListShardsResponse.shards:type_name -> kiloraft.v1.ShardInfo
+	17,  // 29: kiloraft.v1.ShardInfo.descriptor:type_name -> kiloraft.v1.Descriptor
+	38,  // 30: kiloraft.v1.ShardInfo.replicas:type_name -> kiloraft.v1.ReplicaInfo
+	17,  // 31: kiloraft.v1.ReplicaInfo.descriptor:type_name -> kiloraft.v1.Descriptor
+	46,  // 32: kiloraft.v1.ReplicaInfo.progress:type_name -> kiloraft.v1.MemberProgress
+	44,  // 33: kiloraft.v1.ReplicaInfo.check:type_name -> kiloraft.v1.ReplicaCheck
+	45,  // 34: kiloraft.v1.ReplicaInfo.snapshot_size:type_name -> kiloraft.v1.SnapshotSize
+	43,  // 35: kiloraft.v1.ReplicaInfo.hot_keys:type_name -> kiloraft.v1.HotKey
+	40,  // 36: kiloraft.v1.ReplicaInfo.old_parts:type_name -> kiloraft.v1.OldParts
+	39,  // 37: kiloraft.v1.ReplicaInfo.sweeps:type_name -> kiloraft.v1.Sweep
+	41,  // 38: kiloraft.v1.OldParts.oldest:type_name -> kiloraft.v1.HeldPart
+	42,  // 39: kiloraft.v1.OldParts.keys:type_name -> kiloraft.v1.BlockedKeys
+	50,  // 40: kiloraft.v1.HistoryResponse.timeline:type_name -> kiloraft.v1.Timeline
+	52,  // 41: kiloraft.v1.HistoryResponse.cluster:type_name -> kiloraft.v1.Series
+	49,  // 42: kiloraft.v1.HistoryResponse.events:type_name -> kiloraft.v1.ClusterEvent
+	60,  // 43: kiloraft.v1.ClusterEvent.shard_event:type_name -> kiloraft.v1.ShardEvent
+	51,  // 44: kiloraft.v1.Timeline.nodes:type_name -> kiloraft.v1.HistoryNode
+	52,  // 45: kiloraft.v1.HistoryNode.series:type_name -> kiloraft.v1.Series
+	55,  // 46: kiloraft.v1.CallersResponse.callers:type_name -> kiloraft.v1.CallerRow
+	50,  // 47: kiloraft.v1.HeatMapResponse.timeline:type_name -> kiloraft.v1.Timeline
+	58,  // 48: kiloraft.v1.HeatMapResponse.rows:type_name -> kiloraft.v1.HeatRow
+	59,  // 49: kiloraft.v1.HeatMapResponse.events:type_name -> kiloraft.v1.HeatEvent
+	60,  // 50: kiloraft.v1.HeatEvent.event:type_name -> kiloraft.v1.ShardEvent
+	53,  // 51: kiloraft.v1.NodeHistoryRequest.callers:type_name -> kiloraft.v1.CallersRequest
+	63,  // 52: kiloraft.v1.NodeHistoryResponse.steps:type_name -> kiloraft.v1.NodeStep
+	43,  // 53: kiloraft.v1.NodeHistoryResponse.keys:type_name -> kiloraft.v1.HotKey
+	60,  // 54: kiloraft.v1.NodeHistoryResponse.events:type_name -> kiloraft.v1.ShardEvent
+	62,  // 55: kiloraft.v1.NodeHistoryResponse.copies:type_name -> kiloraft.v1.NodeHistoryResponse
+	49,  // 56: kiloraft.v1.NodeHistoryResponse.cluster_events:type_name -> kiloraft.v1.ClusterEvent
+	54,  // 57: kiloraft.v1.NodeHistoryResponse.callers:type_name -> kiloraft.v1.CallersResponse
+	65,  // 58: kiloraft.v1.NodeStep.reads:type_name -> kiloraft.v1.Latencies
+	65,  // 59: kiloraft.v1.NodeStep.writes:type_name -> kiloraft.v1.Latencies
+	64,  // 60: kiloraft.v1.NodeStep.keys:type_name -> kiloraft.v1.StepKeys
+	65,  // 61: kiloraft.v1.NodeStep.client_reads:type_name -> kiloraft.v1.Latencies
+	65,  // 62: kiloraft.v1.NodeStep.client_writes:type_name -> kiloraft.v1.Latencies
+	66,  // 63: kiloraft.v1.LimitInfo.limit:type_name -> kiloraft.v1.Limit
+	68,  // 64: kiloraft.v1.LimitInfo.quota:type_name -> kiloraft.v1.QuotaUse
+	71,  // 65: kiloraft.v1.LimitInfo.rate:type_name -> kiloraft.v1.RateUse
+	67,  // 66: kiloraft.v1.ListLimitsResponse.limits:type_name -> kiloraft.v1.LimitInfo
+	66,  // 67: kiloraft.v1.SetLimitResponse.limit:type_name -> kiloraft.v1.Limit
+	66,  // 68: kiloraft.v1.SetLimitResponse.previous:type_name -> kiloraft.v1.Limit
+	66,  // 69: kiloraft.v1.RemoveLimitResponse.removed:type_name -> kiloraft.v1.Limit
+	66,  // 70: kiloraft.v1.ImportLimitsRequest.limits:type_name -> kiloraft.v1.Limit
+	66,  // 71: kiloraft.v1.ImportLimitsResponse.left_out:type_name -> kiloraft.v1.Limit
+	80,  // 72: kiloraft.v1.ListSettingsResponse.settings:type_name -> kiloraft.v1.Setting
+	80,  // 73: kiloraft.v1.SetSettingResponse.setting:type_name -> kiloraft.v1.Setting
+	87,  // 74: kiloraft.v1.UsageResponse.usage:type_name -> kiloraft.v1.PrefixUsage
+	87,  // 75: kiloraft.v1.PrefixUsage.children:type_name -> kiloraft.v1.PrefixUsage
+	91,  // 76: kiloraft.v1.InspectKeyResponse.versions:type_name -> kiloraft.v1.KeyVersion
+	41,  // 77: kiloraft.v1.InspectKeyResponse.parts:type_name -> kiloraft.v1.HeldPart
+	90,  // 78: kiloraft.v1.InspectKeyResponse.decisions:type_name -> kiloraft.v1.KeyDecision
+	94,  // 79: kiloraft.v1.TransferLeaderResponse.forecast:type_name -> kiloraft.v1.Forecast
+	95,  // 80: kiloraft.v1.Forecast.changes:type_name -> kiloraft.v1.ForecastChange
+	10,  // 81: kiloraft.v1.JoinResponse.nodes:type_name -> kiloraft.v1.NodeAddress
+	101, // 82: kiloraft.v1.NodeReportRequest.quotas:type_name -> kiloraft.v1.QuotaPoll
+	100, // 83: kiloraft.v1.NodeReportRequest.differences:type_name -> kiloraft.v1.Differences
+	99,  // 84: kiloraft.v1.NodeReportRequest.filter:type_name -> kiloraft.v1.ShardFilter
+	190, // 85: kiloraft.v1.NodeReportRequest.snapshot_limits:type_name -> kiloraft.v1.NodeReportRequest.SnapshotLimitsEntry
+	102, // 86: kiloraft.v1.QuotaPoll.segments:type_name -> kiloraft.v1.QuotaSegment
+	28,  // 87: kiloraft.v1.NodeReportResponse.node:type_name -> kiloraft.v1.NodeInfo
+	38,  // 88: kiloraft.v1.NodeReportResponse.replicas:type_name -> kiloraft.v1.ReplicaInfo
+	107, // 89: kiloraft.v1.NodeReportResponse.placement:type_name -> kiloraft.v1.PlacementReport
+	106, // 90: kiloraft.v1.NodeReportResponse.slow_peers:type_name -> kiloraft.v1.SlowPeer
+	103, // 91: kiloraft.v1.NodeReportResponse.quota_tallies:type_name -> kiloraft.v1.QuotaTally
+	67,  // 92: kiloraft.v1.NodeReportResponse.quotas:type_name -> kiloraft.v1.LimitInfo
+	67,  // 93: kiloraft.v1.NodeReportResponse.rates:type_name -> kiloraft.v1.LimitInfo
+	105, // 94: kiloraft.v1.NodeReportResponse.round_trips:type_name -> kiloraft.v1.PeerRoundTrip
+	108, // 95: kiloraft.v1.PlacementReport.nodes:type_name -> kiloraft.v1.PlacementNode
+	109, // 96: kiloraft.v1.PlacementReport.shards:type_name -> kiloraft.v1.PlacementNote
+	109, // 97: kiloraft.v1.PlacementReport.operations:type_name -> kiloraft.v1.PlacementNote
+	124, // 98: kiloraft.v1.PlacementReport.pins:type_name -> kiloraft.v1.PinInfo
+	117, // 99: kiloraft.v1.OperationResponse.operation:type_name -> kiloraft.v1.Operation
+	94,  // 100: kiloraft.v1.OperationResponse.forecast:type_name -> kiloraft.v1.Forecast
+	117, // 101: kiloraft.v1.ListOperationsResponse.operations:type_name -> kiloraft.v1.Operation
+	117, // 102: kiloraft.v1.ScatterShardsResponse.operations:type_name -> kiloraft.v1.Operation
+	109, // 103: kiloraft.v1.ScatterShardsResponse.refused:type_name -> kiloraft.v1.PlacementNote
+	109, // 104: kiloraft.v1.ExplainPlacementResponse.shards:type_name -> kiloraft.v1.PlacementNote
+	124, // 105: kiloraft.v1.ExplainPlacementResponse.pins:type_name -> kiloraft.v1.PinInfo
+	122, // 106: kiloraft.v1.PinTolerance.pin:type_name -> kiloraft.v1.Pin
+	23,  // 107: kiloraft.v1.PinTolerance.may_fail:type_name -> kiloraft.v1.FaultTolerance
+	122, // 108: kiloraft.v1.PinInfo.pin:type_name -> kiloraft.v1.Pin
+	124, // 109: kiloraft.v1.ListPinsResponse.pins:type_name -> kiloraft.v1.PinInfo
+	122, // 110: kiloraft.v1.SetPinRequest.pin:type_name -> kiloraft.v1.Pin
+	122, // 111: kiloraft.v1.SetPinResponse.previous:type_name -> kiloraft.v1.Pin
+	94,  // 112: kiloraft.v1.SetPinResponse.forecast:type_name -> kiloraft.v1.Forecast
+	122, // 113: kiloraft.v1.RemovePinResponse.removed:type_name -> kiloraft.v1.Pin
+	122, // 114: kiloraft.v1.RemovePinResponse.enclosing:type_name -> kiloraft.v1.Pin
+	17,  // 115: kiloraft.v1.ChangeMembershipResponse.descriptor:type_name -> kiloraft.v1.Descriptor
+	135, // 116: kiloraft.v1.SplitShardResponse.splits:type_name -> kiloraft.v1.ShardSplit
+	17,  // 117: kiloraft.v1.ShardSplit.parent:type_name -> kiloraft.v1.Descriptor
+	17,  // 118: kiloraft.v1.ShardSplit.child:type_name -> kiloraft.v1.Descriptor
+	138, // 119: kiloraft.v1.PlanSplitResponse.parts:type_name -> kiloraft.v1.SplitPart
+	117, // 120: kiloraft.v1.MergePrefixResponse.operations:type_name -> kiloraft.v1.Operation
+	141, // 121: kiloraft.v1.MergePrefixResponse.staying:type_name -> kiloraft.v1.StayingBorder
+	117, // 122: kiloraft.v1.MergeShardsResponse.operation:type_name -> kiloraft.v1.Operation
+	94,  // 123: kiloraft.v1.MergeShardsResponse.forecast:type_name -> kiloraft.v1.Forecast
+	17,  // 124: kiloraft.v1.MergeShardsResponse.left:type_name -> kiloraft.v1.Descriptor
+	17,  // 125: kiloraft.v1.MergeShardsResponse.right:type_name -> kiloraft.v1.Descriptor
+	146, // 126: kiloraft.v1.UnsplitShardsResponse.borders:type_name -> kiloraft.v1.Border
+	16,  // 127: kiloraft.v1.PeerSplitShardRequest.epoch:type_name -> kiloraft.v1.Epoch
+	17,  // 128: kiloraft.v1.PeerSplitShardResponse.parent:type_name -> kiloraft.v1.Descriptor
+	17,  // 129: kiloraft.v1.PeerSplitShardResponse.children:type_name -> kiloraft.v1.Descriptor
+	155, // 130: kiloraft.v1.ExportLeasesResponse.leases:type_name -> kiloraft.v1.GrantedLease
+	155, // 131: kiloraft.v1.ImportLeasesRequest.leases:type_name -> kiloraft.v1.GrantedLease
+	161, // 132: kiloraft.v1.Backup.copy:type_name -> kiloraft.v1.FullCopy
+	160, // 133: kiloraft.v1.GetBackupResponse.backup:type_name -> kiloraft.v1.Backup
+	162, // 134: kiloraft.v1.GetBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
+	162, // 135: kiloraft.v1.UpdateBackupRequest.expected:type_name -> kiloraft.v1.BackupVersion
+	160, // 136: kiloraft.v1.UpdateBackupRequest.backup:type_name -> kiloraft.v1.Backup
+	160, // 137: kiloraft.v1.UpdateBackupResponse.backup:type_name -> kiloraft.v1.Backup
+	162, // 138: kiloraft.v1.UpdateBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
+	160, // 139: kiloraft.v1.StopBackupResponse.stopped:type_name -> kiloraft.v1.Backup
+	170, // 140: kiloraft.v1.Restore.progress:type_name -> kiloraft.v1.RestoreProgress
+	169, // 141: kiloraft.v1.BeginRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	169, // 142: kiloraft.v1.GetRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	170, // 143: kiloraft.v1.UpdateRestoreRequest.progress:type_name -> kiloraft.v1.RestoreProgress
+	169, // 144: kiloraft.v1.UpdateRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	179, // 145: kiloraft.v1.PutPrefixRestoreRequest.restore:type_name -> kiloraft.v1.PrefixRestore
+	179, // 146: kiloraft.v1.ListPrefixRestoresResponse.restores:type_name -> kiloraft.v1.PrefixRestore
+	179, // 147: kiloraft.v1.RemovePrefixRestoreRequest.replaced:type_name -> kiloraft.v1.PrefixRestore
+	179, // 148: kiloraft.v1.RemovePrefixRestoreResponse.removed:type_name -> kiloraft.v1.PrefixRestore
+	160, // 149: kiloraft.v1.BackupStatus.backup:type_name -> kiloraft.v1.Backup
+	169, // 150: kiloraft.v1.BackupStatus.restore:type_name -> kiloraft.v1.Restore
+	179, // 151: kiloraft.v1.BackupStatus.prefix_restores:type_name -> kiloraft.v1.PrefixRestore
+	6,   // 152: kiloraft.v1.Cluster.Info:input_type -> kiloraft.v1.InfoRequest
+	20,  // 153: kiloraft.v1.Cluster.Status:input_type -> kiloraft.v1.StatusRequest
+	26,  // 154: kiloraft.v1.Cluster.ListNodes:input_type -> kiloraft.v1.ListNodesRequest
+	35,  // 155: kiloraft.v1.Cluster.ListShards:input_type -> kiloraft.v1.ListShardsRequest
+	47,  // 156: kiloraft.v1.Cluster.History:input_type -> kiloraft.v1.HistoryRequest
+	56,  // 157: kiloraft.v1.Cluster.HeatMap:input_type -> kiloraft.v1.HeatMapRequest
+	78,  // 158: kiloraft.v1.Cluster.ListSettings:input_type -> kiloraft.v1.ListSettingsRequest
+	69,  // 159: kiloraft.v1.Cluster.ListLimits:input_type -> kiloraft.v1.ListLimitsRequest
+	88,  // 160: kiloraft.v1.Cluster.InspectKey:input_type -> kiloraft.v1.InspectKeyRequest
+	85,  // 161: kiloraft.v1.Cluster.Usage:input_type -> kiloraft.v1.UsageRequest
+	115, // 162: kiloraft.v1.Cluster.ListOperations:input_type -> kiloraft.v1.ListOperationsRequest
+	120, // 163: kiloraft.v1.Cluster.ExplainPlacement:input_type -> kiloraft.v1.ExplainPlacementRequest
+	125, // 164: kiloraft.v1.Cluster.ListPins:input_type -> kiloraft.v1.ListPinsRequest
+	53,  // 165: kiloraft.v1.Diagnosis.Callers:input_type -> kiloraft.v1.CallersRequest
+	136, // 166: kiloraft.v1.Diagnosis.PlanSplit:input_type -> kiloraft.v1.PlanSplitRequest
+	12,  // 167: kiloraft.v1.Admin.Init:input_type -> kiloraft.v1.InitRequest
+	92,  // 168: kiloraft.v1.Admin.TransferLeader:input_type -> kiloraft.v1.TransferLeaderRequest
+	81,  // 169: kiloraft.v1.Admin.SetSetting:input_type -> kiloraft.v1.SetSettingRequest
+	72,  // 170: kiloraft.v1.Admin.SetLimit:input_type -> kiloraft.v1.SetLimitRequest
+	74,  // 171: kiloraft.v1.Admin.RemoveLimit:input_type -> kiloraft.v1.RemoveLimitRequest
+	127, // 172: kiloraft.v1.Admin.SetPin:input_type -> kiloraft.v1.SetPinRequest
+	129, // 173: kiloraft.v1.Admin.RemovePin:input_type -> kiloraft.v1.RemovePinRequest
+	110, // 174: kiloraft.v1.Admin.ChangeReplicas:input_type -> kiloraft.v1.ChangeReplicasRequest
+	111, // 175: kiloraft.v1.Admin.DrainNode:input_type -> kiloraft.v1.DrainNodeRequest
+	112, // 176: kiloraft.v1.Admin.DecommissionNode:input_type -> kiloraft.v1.DecommissionNodeRequest
+	113, // 177: kiloraft.v1.Admin.CancelOperation:input_type -> kiloraft.v1.CancelOperationRequest
+	118, // 178: kiloraft.v1.Admin.ScatterShards:input_type -> kiloraft.v1.ScatterShardsRequest
+	139, // 179: kiloraft.v1.Admin.ScatterPrefix:input_type -> kiloraft.v1.PrefixRequest
+	83,  // 180: kiloraft.v1.Admin.CheckShard:input_type -> kiloraft.v1.CheckShardRequest
+	133, // 181: kiloraft.v1.Admin.SplitShard:input_type -> kiloraft.v1.SplitShardRequest
+	142, // 182: kiloraft.v1.Admin.MergeShards:input_type -> kiloraft.v1.MergeShardsRequest
+	139, // 183: kiloraft.v1.Admin.MergePrefix:input_type -> kiloraft.v1.PrefixRequest
+	144, // 184: kiloraft.v1.Admin.UnsplitShards:input_type -> kiloraft.v1.UnsplitShardsRequest
+	24,  // 185: kiloraft.v1.Admin.AdvanceRevision:input_type -> kiloraft.v1.AdvanceRevisionRequest
+	14,  // 186: kiloraft.v1.Admin.FinalizeUpgrade:input_type -> kiloraft.v1.FinalizeUpgradeRequest
+	151, // 187: kiloraft.v1.Admin.ExportPolicy:input_type -> kiloraft.v1.ExportPolicyRequest
+	156, // 188: kiloraft.v1.Admin.ExportLeases:input_type -> kiloraft.v1.ExportLeasesRequest
+	163, // 189: kiloraft.v1.Admin.GetBackup:input_type -> kiloraft.v1.GetBackupRequest
+	165, // 190: kiloraft.v1.Admin.UpdateBackup:input_type -> kiloraft.v1.UpdateBackupRequest
+	167, // 191: kiloraft.v1.Admin.StopBackup:input_type -> kiloraft.v1.StopBackupRequest
+	171, // 192: kiloraft.v1.Admin.BeginRestore:input_type -> kiloraft.v1.BeginRestoreRequest
+	173, // 193: kiloraft.v1.Admin.GetRestore:input_type -> kiloraft.v1.GetRestoreRequest
+	175, // 194: kiloraft.v1.Admin.UpdateRestore:input_type -> kiloraft.v1.UpdateRestoreRequest
+	158, // 195: kiloraft.v1.Admin.ImportLeases:input_type -> kiloraft.v1.ImportLeasesRequest
+	153, // 196: kiloraft.v1.Admin.ImportPolicy:input_type -> kiloraft.v1.ImportPolicyRequest
+	76,  // 197: kiloraft.v1.Admin.ImportLimits:input_type -> kiloraft.v1.ImportLimitsRequest
+	177, // 198: kiloraft.v1.Admin.EndRestore:input_type -> kiloraft.v1.EndRestoreRequest
+	180, // 199: kiloraft.v1.Admin.PutPrefixRestore:input_type -> kiloraft.v1.PutPrefixRestoreRequest
+	182, // 200: kiloraft.v1.Admin.ListPrefixRestores:input_type -> kiloraft.v1.ListPrefixRestoresRequest
+	184, // 201: kiloraft.v1.Admin.RemovePrefixRestore:input_type -> kiloraft.v1.RemovePrefixRestoreRequest
+	96,  // 202: kiloraft.v1.Peer.Join:input_type -> kiloraft.v1.JoinRequest
+	98,  // 203: kiloraft.v1.Peer.NodeReport:input_type -> kiloraft.v1.NodeReportRequest
+	61,  // 204: kiloraft.v1.Peer.NodeHistory:input_type -> kiloraft.v1.NodeHistoryRequest
+	131, // 205: kiloraft.v1.Peer.ChangeMembership:input_type -> kiloraft.v1.ChangeMembershipRequest
+	147, // 206: kiloraft.v1.Peer.SplitShard:input_type -> kiloraft.v1.PeerSplitShardRequest
+	149, // 207: kiloraft.v1.Peer.TransferShard:input_type -> kiloraft.v1.TransferShardRequest
+	2,   // 208: kiloraft.v1.Peer.RefreshPolicy:input_type -> kiloraft.v1.RefreshPolicyRequest
+	4,   // 209: kiloraft.v1.Peer.RefreshLimits:input_type -> kiloraft.v1.RefreshLimitsRequest
+	0,   // 210: kiloraft.v1.Debug.Capture:input_type -> kiloraft.v1.CaptureRequest
+	8,   // 211: kiloraft.v1.Cluster.Info:output_type -> kiloraft.v1.InfoResponse
+	21,  // 212: kiloraft.v1.Cluster.Status:output_type -> kiloraft.v1.StatusResponse
+	27,  // 213: kiloraft.v1.Cluster.ListNodes:output_type -> kiloraft.v1.ListNodesResponse
+	36,  // 214: kiloraft.v1.Cluster.ListShards:output_type -> kiloraft.v1.ListShardsResponse
+	48,  // 215: kiloraft.v1.Cluster.History:output_type -> kiloraft.v1.HistoryResponse
+	57,  // 216: kiloraft.v1.Cluster.HeatMap:output_type -> kiloraft.v1.HeatMapResponse
+	79,  // 217: kiloraft.v1.Cluster.ListSettings:output_type -> kiloraft.v1.ListSettingsResponse
+	70,  // 218: kiloraft.v1.Cluster.ListLimits:output_type -> kiloraft.v1.ListLimitsResponse
+	89,  // 219: kiloraft.v1.Cluster.InspectKey:output_type -> kiloraft.v1.InspectKeyResponse
+	86,  // 220: kiloraft.v1.Cluster.Usage:output_type -> kiloraft.v1.UsageResponse
+	116, // 221: kiloraft.v1.Cluster.ListOperations:output_type -> kiloraft.v1.ListOperationsResponse
+	121, // 222: kiloraft.v1.Cluster.ExplainPlacement:output_type -> kiloraft.v1.ExplainPlacementResponse
+	126, // 223: kiloraft.v1.Cluster.ListPins:output_type -> kiloraft.v1.ListPinsResponse
+	54,  // 224: kiloraft.v1.Diagnosis.Callers:output_type -> kiloraft.v1.CallersResponse
+	137, // 225: kiloraft.v1.Diagnosis.PlanSplit:output_type -> kiloraft.v1.PlanSplitResponse
+	13,  // 226: kiloraft.v1.Admin.Init:output_type -> kiloraft.v1.InitResponse
+	93,  // 227: kiloraft.v1.Admin.TransferLeader:output_type -> kiloraft.v1.TransferLeaderResponse
+	82,  // 228: kiloraft.v1.Admin.SetSetting:output_type -> kiloraft.v1.SetSettingResponse
+	73,  // 229: kiloraft.v1.Admin.SetLimit:output_type -> kiloraft.v1.SetLimitResponse
+	75,  // 230: kiloraft.v1.Admin.RemoveLimit:output_type -> kiloraft.v1.RemoveLimitResponse
+	128, // 231: kiloraft.v1.Admin.SetPin:output_type -> kiloraft.v1.SetPinResponse
+	130, // 232: kiloraft.v1.Admin.RemovePin:output_type -> kiloraft.v1.RemovePinResponse
+	114, // 233: kiloraft.v1.Admin.ChangeReplicas:output_type -> kiloraft.v1.OperationResponse
+	114, // 234: kiloraft.v1.Admin.DrainNode:output_type -> kiloraft.v1.OperationResponse
+	114, // 235: kiloraft.v1.Admin.DecommissionNode:output_type -> kiloraft.v1.OperationResponse
+	114, // 236: kiloraft.v1.Admin.CancelOperation:output_type -> kiloraft.v1.OperationResponse
+	119, // 237: kiloraft.v1.Admin.ScatterShards:output_type -> kiloraft.v1.ScatterShardsResponse
+	119, // 238: kiloraft.v1.Admin.ScatterPrefix:output_type -> kiloraft.v1.ScatterShardsResponse
+	84,  // 239: kiloraft.v1.Admin.CheckShard:output_type -> kiloraft.v1.CheckShardResponse
+	134, // 240: kiloraft.v1.Admin.SplitShard:output_type -> kiloraft.v1.SplitShardResponse
+	143, // 241: kiloraft.v1.Admin.MergeShards:output_type -> kiloraft.v1.MergeShardsResponse
+	140, // 242: kiloraft.v1.Admin.MergePrefix:output_type -> kiloraft.v1.MergePrefixResponse
+	145, // 243: kiloraft.v1.Admin.UnsplitShards:output_type -> kiloraft.v1.UnsplitShardsResponse
+	25,  // 244: kiloraft.v1.Admin.AdvanceRevision:output_type -> kiloraft.v1.AdvanceRevisionResponse
+	15,  // 245: kiloraft.v1.Admin.FinalizeUpgrade:output_type -> kiloraft.v1.FinalizeUpgradeResponse
+	152, // 246: kiloraft.v1.Admin.ExportPolicy:output_type -> kiloraft.v1.ExportPolicyResponse
+	157, // 247: kiloraft.v1.Admin.ExportLeases:output_type -> kiloraft.v1.ExportLeasesResponse
+	164, // 248: kiloraft.v1.Admin.GetBackup:output_type -> kiloraft.v1.GetBackupResponse
+	166, // 249: kiloraft.v1.Admin.UpdateBackup:output_type -> kiloraft.v1.UpdateBackupResponse
+	168, // 250: kiloraft.v1.Admin.StopBackup:output_type -> kiloraft.v1.StopBackupResponse
+	172, // 251: kiloraft.v1.Admin.BeginRestore:output_type -> kiloraft.v1.BeginRestoreResponse
+	174, // 252: kiloraft.v1.Admin.GetRestore:output_type -> kiloraft.v1.GetRestoreResponse
+	176, // 253: kiloraft.v1.Admin.UpdateRestore:output_type -> kiloraft.v1.UpdateRestoreResponse
+	159, // 254: kiloraft.v1.Admin.ImportLeases:output_type -> kiloraft.v1.ImportLeasesResponse
+	154, // 255: kiloraft.v1.Admin.ImportPolicy:output_type -> kiloraft.v1.ImportPolicyResponse
+	77,  // 256: kiloraft.v1.Admin.ImportLimits:output_type -> kiloraft.v1.ImportLimitsResponse
+	178, // 257: kiloraft.v1.Admin.EndRestore:output_type -> kiloraft.v1.EndRestoreResponse
+	181, // 258: kiloraft.v1.Admin.PutPrefixRestore:output_type -> kiloraft.v1.PutPrefixRestoreResponse
+	183, // 259: kiloraft.v1.Admin.ListPrefixRestores:output_type -> kiloraft.v1.ListPrefixRestoresResponse
+	185, // 260: kiloraft.v1.Admin.RemovePrefixRestore:output_type -> kiloraft.v1.RemovePrefixRestoreResponse
+	97,  // 261: kiloraft.v1.Peer.Join:output_type -> kiloraft.v1.JoinResponse
+	104, // 262: kiloraft.v1.Peer.NodeReport:output_type -> kiloraft.v1.NodeReportResponse
+	62,  // 263: kiloraft.v1.Peer.NodeHistory:output_type -> kiloraft.v1.NodeHistoryResponse
+	132, // 264: kiloraft.v1.Peer.ChangeMembership:output_type -> kiloraft.v1.ChangeMembershipResponse
+	148, // 265: kiloraft.v1.Peer.SplitShard:output_type -> kiloraft.v1.PeerSplitShardResponse
+	150, // 266: kiloraft.v1.Peer.TransferShard:output_type -> kiloraft.v1.TransferShardResponse
+	3,   // 267: kiloraft.v1.Peer.RefreshPolicy:output_type -> kiloraft.v1.RefreshPolicyResponse
+	5,   // 268: kiloraft.v1.Peer.RefreshLimits:output_type -> kiloraft.v1.RefreshLimitsResponse
+	1,   // 269: kiloraft.v1.Debug.Capture:output_type -> kiloraft.v1.CaptureResponse
+	211, // [211:270] is the sub-list for method output_type
+	152, // [152:211] is the sub-list for method input_type
+	152, // [152:152] is the sub-list for extension type_name
+	152, // [152:152] is the sub-list for extension extendee
+	0,   // [0:152] is the sub-list for field type_name
 }
 
 func init() { file_api_kiloraft_proto_init() }
@@ -14943,7 +15032,7 @@ func file_api_kiloraft_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_api_kiloraft_proto_rawDesc), len(file_api_kiloraft_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   190,
+			NumMessages:   191,
 			NumExtensions: 0,
 			NumServices:   5,
 		},

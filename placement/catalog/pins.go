@@ -34,8 +34,8 @@ func (c *Catalog) ReadPins(done func(*pins.Set, error)) {
 }
 
 // ChangePins replaces the pins by what edit makes of them, and passes the result to done. edit runs again if another
-// writer was faster or an answer was lost, so it may meet its own result. The caller adds a pin only if cluster version
-// 15 is active.
+// writer was faster or an answer was lost, so it may meet its own result. The caller adds a pin only if its
+// ClusterVersion is active.
 func (c *Catalog) ChangePins(edit func(current *pins.Set) (*pins.Set, error), done func(*pins.Set, error)) {
 	changeRecord(c, "changing the pins", pinsKey(), decodePins, func(old *pins.Set) ([]byte, error) {
 		set, err := edit(old)

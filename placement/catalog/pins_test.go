@@ -24,6 +24,17 @@ func TestFormatOfPins(t *testing.T) {
 	s.Check()
 }
 
+func TestFormatOfPinsWithLeaderLocalityAndTolerance(t *testing.T) {
+	s := goldentest.NewSamples(t, "v16_pins", *update)
+	set, _ := pins.NewSet(&pins.Pin{Prefix: "a/", Nodes: []shard.NodeID{4, 5, 300}, Leader: 5},
+		&pins.Pin{Prefix: "eu/", Locality: "region=eu", AcceptLowerTolerance: true},
+		&pins.Pin{Prefix: "us/", Locality: "region=us", LeaderLocality: "zone=a"})
+	if got, err := decodePins(s.Bytes("three pins", encodePins(set))); err != nil || !got.Equal(set) {
+		t.Errorf("decoded %v, %v", got.All(), err)
+	}
+	s.Check()
+}
+
 func FuzzDecodePins(f *testing.F) {
 	set, _ := pins.NewSet(&pins.Pin{Prefix: "a/", Nodes: []shard.NodeID{4, 5, 300}, Leader: 5},
 		&pins.Pin{Prefix: "a/\xff", Locality: "region=eu"})

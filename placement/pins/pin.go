@@ -8,11 +8,12 @@ import (
 
 	"github.com/kiloraft/kiloraft/access/limits"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// The bounds keep the record of all pins below 256 KiB. Placement reads it once a second.
+// The bounds keep the record of all pins below 512 KiB. Placement reads it once a second.
 const (
 	CountMax       = 256
 	PrefixBytesMax = 256
@@ -25,6 +26,18 @@ type Pin struct {
 	Nodes    []shard.NodeID // in order; never modified
 	Locality shard.Locality // stands for all nodes that have its tiers
 	Leader   shard.NodeID   // 0: any
+	// LeaderLocality takes the place of Leader, and stands for those of the pin's nodes that have its tiers; "": any.
+	LeaderLocality shard.Locality
+	// AcceptLowerTolerance records that the operator has allowed the shards to survive fewer outages than others.
+	AcceptLowerTolerance bool
+}
+
+// ClusterVersion returns the version that must be active before a cluster stores the pin.
+func (p *Pin) ClusterVersion() clusterversion.Version {
+	if p.LeaderLocality != "" || p.AcceptLowerTolerance {
+		return clusterversion.V16
+	}
+	return clusterversion.V15
 }
 
 func invalidf(field, format string, args ...any) error {
@@ -44,12 +57,18 @@ func (p *Pin) Check() error {
 	if err := CheckPrefix(p.Prefix); err != nil {
 		return err
 	}
-	locality, err := shard.ParseLocality(string(p.Locality))
+	for _, locality := range []shard.Locality{p.Locality, p.LeaderLocality} {
+		parsed, err := shard.ParseLocality(string(locality))
+		if err != nil {
+			return err
+		}
+		if parsed != locality {
+			return invalidf("locality", "must have no spaces")
+		}
+	}
 	switch {
-	case err != nil:
-		return err
-	case locality != p.Locality:
-		return invalidf("locality", "must have no spaces")
+	case p.Leader != 0 && p.LeaderLocality != "":
+		return invalidf("leader", "must be a node or a locality, not both")
 	case (len(p.Nodes) == 0) == (p.Locality == ""):
 		return invalidf("pin", "needs either nodes or a locality")
 	case len(p.Nodes) > NodesMax:
@@ -71,6 +90,7 @@ func (p *Pin) Check() error {
 // Equal reports whether two pins are the same.
 func (p *Pin) Equal(other *Pin) bool {
 	return p.Prefix == other.Prefix && p.Locality == other.Locality && p.Leader == other.Leader &&
+		p.LeaderLocality == other.LeaderLocality && p.AcceptLowerTolerance == other.AcceptLowerTolerance &&
 		slices.Equal(p.Nodes, other.Nodes)
 }
 
@@ -94,6 +114,9 @@ func (p *Pin) Where() string {
 	if p.Leader != 0 {
 		text += fmt.Sprintf(" with leader %d", p.Leader)
 	}
+	if p.LeaderLocality != "" {
+		text += " with leaders in " + string(p.LeaderLocality)
+	}
 	return text
 }
 
@@ -106,6 +129,12 @@ func (p *Pin) Command() string {
 	if p.Leader != 0 {
 		where += fmt.Sprintf(" --leader %d", p.Leader)
 	}
+	if p.LeaderLocality != "" {
+		where += " --leader " + words.ShellQuote(string(p.LeaderLocality))
+	}
+	if p.AcceptLowerTolerance {
+		where += " --accept-lower-tolerance"
+	}
 	return fmt.Sprintf("kiloraft placement pin --prefix %s %s", p.target().Argument(), where)
 }
 
@@ -116,7 +145,8 @@ func (p *Pin) UnpinCommand() string {
 
 // Proto returns the pin as a message.
 func (p *Pin) Proto() *pb.Pin {
-	m := &pb.Pin{Prefix: []byte(p.Prefix), Locality: string(p.Locality), Leader: uint64(p.Leader)}
+	m := &pb.Pin{Prefix: []byte(p.Prefix), Locality: string(p.Locality), Leader: uint64(p.Leader),
+		LeaderLocality: string(p.LeaderLocality), AcceptLowerTolerance: p.AcceptLowerTolerance}
 	for _, id := range p.Nodes {
 		m.Nodes = append(m.Nodes, uint64(id))
 	}
@@ -126,7 +156,8 @@ func (p *Pin) Proto() *pb.Pin {
 // FromProto returns the pin of a message, with its nodes in order. It checks nothing.
 func FromProto(m *pb.Pin) *Pin {
 	p := &Pin{Prefix: string(m.GetPrefix()), Locality: shard.Locality(m.GetLocality()),
-		Leader: shard.NodeID(m.GetLeader())}
+		Leader: shard.NodeID(m.GetLeader()), LeaderLocality: shard.Locality(m.GetLeaderLocality()),
+		AcceptLowerTolerance: m.GetAcceptLowerTolerance()}
 	for _, id := range m.GetNodes() {
 		p.Nodes = append(p.Nodes, shard.NodeID(id))
 	}

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -151,7 +152,9 @@ func (s *Set) Parts(span shard.Span, visit func(index int, part shard.Span)) {
 	}
 }
 
-// AppendSet appends the encoding of a set, for the meta shard and for backups.
+// AppendSet appends the encoding of a set, for the meta shard and for backups. Nothing may follow it. The fields of
+// cluster version 16 come after the last pin, and only if some pin uses them. So an older binary reads all other sets,
+// and rejects these.
 func AppendSet(b []byte, s *Set) []byte {
 	b = codec.AppendUvarints(b, uint64(len(s.All())))
 	for _, p := range s.All() {
@@ -161,8 +164,20 @@ func AppendSet(b []byte, s *Set) []byte {
 			b = codec.AppendUvarints(b, uint64(id))
 		}
 	}
+	if !slices.ContainsFunc(s.All(), func(p *Pin) bool { return p.ClusterVersion() >= clusterversion.V16 }) {
+		return b
+	}
+	for _, p := range s.All() {
+		var flags byte
+		if p.AcceptLowerTolerance {
+			flags = flagAcceptLowerTolerance
+		}
+		b = codec.AppendBytes(append(b, flags), string(p.LeaderLocality))
+	}
 	return b
 }
+
+const flagAcceptLowerTolerance = 1
 
 // ReadSet reads what AppendSet has written.
 func ReadSet(r *codec.Reader) *Set {
@@ -173,6 +188,15 @@ func ReadSet(r *codec.Reader) *Set {
 			p.Nodes = append(p.Nodes, shard.NodeID(r.Uvarint()))
 		}
 		all = append(all, p)
+	}
+	if r.Len() > 0 {
+		for _, p := range all {
+			flags := r.Byte()
+			if flags&^flagAcceptLowerTolerance != 0 {
+				r.Fail("a pin has the unknown flags %#x", flags)
+			}
+			p.AcceptLowerTolerance, p.LeaderLocality = flags != 0, shard.Locality(r.Bytes())
+		}
 	}
 	s, err := NewSet(all...)
 	if err != nil && r.Err() == nil {

@@ -56,6 +56,8 @@ func TestMalformedPinsAreRefused(t *testing.T) {
 		"node 2 twice":     {Prefix: "a", Nodes: []shard.NodeID{1, 2, 2}},
 		"node 0":           {Prefix: "a", Nodes: []shard.NodeID{0, 1, 2}},
 		"not among":        {Prefix: "a", Nodes: three, Leader: 4},
+		"not both":         {Prefix: "a", Nodes: three, Leader: 1, LeaderLocality: "zone=a"},
+		"have no spaces":   {Prefix: "a", Nodes: three, LeaderLocality: "region=eu, zone=a"},
 		"the maximum is 6": {Prefix: "a", Nodes: make([]shard.NodeID, NodesMax+1)},
 	} {
 		if _, err := NewSet(p); !strings.Contains(fmt.Sprint(err), says) {
@@ -80,6 +82,8 @@ func TestAFullSetStillChangesItsPins(t *testing.T) {
 
 func FuzzReadSet(f *testing.F) {
 	set, _ := NewSet(&Pin{Prefix: "a", Nodes: three, Leader: 2}, &Pin{Prefix: "\xff", Locality: "zone=a"})
+	f.Add(AppendSet(nil, set))
+	set, _ = set.With(&Pin{Prefix: "b", Locality: "region=eu", LeaderLocality: "zone=a", AcceptLowerTolerance: true})
 	f.Add(AppendSet(nil, set))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		r := codec.NewReader(b)

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/node"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/pins"
@@ -48,7 +47,7 @@ func (s *Service) SetPin(ctx context.Context, q *pb.SetPinRequest) (*pb.SetPinRe
 	if err := pin.Check(); err != nil {
 		return nil, err
 	}
-	if err := s.cfg.Node.ClusterVersions().Require(clusterversion.V15); err != nil {
+	if err := s.cfg.Node.ClusterVersions().Require(pin.ClusterVersion()); err != nil {
 		return nil, invalidf("a pin", "%v", err)
 	}
 	before, err := await.Meta(ctx, s.cfg.Catalog.ReadPins)
