@@ -52,7 +52,7 @@ func (m *Members) admit(before catalog.Roster, process catalog.Member, done func
 }
 
 func (m *Members) memberID(id shard.NodeID) uint64 {
-	return clusterid.MemberID(m.node.cfg.Identity.Cluster, id)
+	return clusterid.MemberID(m.node.cfg.Identity.Cluster, m.node.gate().State().Active, id)
 }
 
 // isAtSpareURL reports whether a member is still listed where it runs, and the address is another of its peer URLs. A

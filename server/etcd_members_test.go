@@ -20,6 +20,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/etcd/autocompact"
 	"github.com/kiloraft/kiloraft/etcd/member"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server"
 	"github.com/kiloraft/kiloraft/shard"
@@ -35,15 +36,16 @@ type etcdNode struct {
 	etcdpb.ClusterClient
 	etcdpb.MaintenanceClient
 	etcdpb.KVClient
-	t     *testing.T
-	cfg   server.Config
-	conn  *grpc.ClientConn
-	node  shard.NodeID // once it is ready
-	id    uint64       // its member ID, likewise
-	ready chan struct{}
-	ended chan struct{}
-	err   error // of Run, once it has ended
-	stop  func()
+	t       *testing.T
+	cfg     server.Config
+	conn    *grpc.ClientConn
+	node    shard.NodeID    // once it is ready
+	id      uint64          // its member ID, likewise
+	cluster shard.ClusterID // likewise
+	ready   chan struct{}
+	ended   chan struct{}
+	err     error // of Run, once it has ended
+	stop    func()
 }
 
 // newEtcdNodes returns nodes that are not started. The first founders of them list each other.
@@ -76,7 +78,8 @@ func (n *etcdNode) start() {
 	ready, ended, cfg := make(chan struct{}), make(chan struct{}), n.cfg
 	n.ready, n.ended, n.stop = ready, ended, func() { cancel(); <-ended }
 	cfg.Ready = func(id storage.Identity) {
-		n.node, n.id = id.Node, clusterid.MemberID(id.Cluster, id.Node)
+		n.node, n.id = id.Node, clusterid.MemberID(id.Cluster, clusterversion.Newest, id.Node)
+		n.cluster = id.Cluster
 		close(ready)
 	}
 	go func() { n.err = server.Run(ctx, cfg); close(ended) }()

@@ -13,6 +13,7 @@ import (
 	dto "github.com/prometheus/client_model/go"
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/server/etcdapi"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/clusterid"
@@ -29,8 +30,8 @@ var etcdNames = map[string]string{
 }
 
 // memberLabel returns a node's member ID as etcd writes it.
-func memberLabel(cluster shard.ClusterID, id shard.NodeID) string {
-	return strconv.FormatUint(clusterid.MemberID(cluster, id), 16)
+func memberLabel(cluster shard.ClusterID, active clusterversion.Version, id shard.NodeID) string {
+	return strconv.FormatUint(clusterid.MemberID(cluster, active, id), 16)
 }
 
 // collectLeader sends its series from the start of the process. A node that waits for its cluster can be scraped, so only
@@ -51,7 +52,8 @@ func (h *health) collectLeader(out scrape) {
 
 // collectEtcd sends the other metrics that only etcd's names have.
 func (s *server) collectEtcd(out scrape, storeBytes float64) {
-	out.gauge("etcd_server_id", prometheus.Labels{"server_id": memberLabel(s.identity.Cluster, s.identity.Node)}, 1,
+	id := memberLabel(s.identity.Cluster, s.engine.Gate().State().Active, s.identity.Node)
+	out.gauge("etcd_server_id", prometheus.Labels{"server_id": id}, 1,
 		"Always 1. The server_id label holds this node's member ID in hexadecimal.")
 	self := s.node.Members().Known().Find(s.identity.Node)
 	out.gauge("etcd_server_is_learner", nil, map[bool]float64{true: 1}[self != nil && self.IsLearner()],
@@ -98,18 +100,23 @@ const inactiveAfterProbes = 10
 // probeMetrics implements peers.ProbeObserver. It has three series for each other node of the cluster.
 type probeMetrics struct {
 	cluster    shard.ClusterID
+	gate       *clusterversion.Gate
 	roundTrips *prometheus.HistogramVec
 	failures   *prometheus.CounterVec
 
 	mu sync.Mutex
 	// nodes has those with series, and for each the number of probes that it may still miss before it is inactive.
 	nodes map[shard.NodeID]int
+	// labeledAt is the cluster version whose member IDs the series have.
+	labeledAt clusterversion.Version
 }
 
-func newProbeMetrics(cluster shard.ClusterID) *probeMetrics {
+func newProbeMetrics(cluster shard.ClusterID, gate *clusterversion.Gate) *probeMetrics {
 	return &probeMetrics{
-		cluster: cluster,
-		nodes:   map[shard.NodeID]int{},
+		cluster:   cluster,
+		gate:      gate,
+		labeledAt: gate.State().Active,
+		nodes:     map[shard.NodeID]int{},
 		roundTrips: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "etcd_network_peer_round_trip_time_seconds", Buckets: prometheus.ExponentialBuckets(0.0001, 2, 16),
 			Help: "Round-trip time of probes to a peer. Probes are sent along with raft messages.",
@@ -125,7 +132,7 @@ func (m *probeMetrics) ProbeSent(target shard.NodeID, ok bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.nodes[target] = max(m.nodes[target]-1, 0)
-	failures := m.failures.WithLabelValues(memberLabel(m.cluster, target))
+	failures := m.failures.WithLabelValues(memberLabel(m.cluster, m.labeledAt, target))
 	if !ok {
 		failures.Inc()
 	}
@@ -135,23 +142,29 @@ func (m *probeMetrics) ProbeAnswered(target shard.NodeID, roundTrip time.Duratio
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.nodes[target] = inactiveAfterProbes
-	m.roundTrips.WithLabelValues(memberLabel(m.cluster, target)).Observe(roundTrip.Seconds())
+	m.roundTrips.WithLabelValues(memberLabel(m.cluster, m.labeledAt, target)).Observe(roundTrip.Seconds())
 }
 
-// collect forgets the nodes that have left the cluster, and sends the series of the others.
+// collect drops the series of nodes that have left the cluster or got another member ID, and sends the others.
 func (m *probeMetrics) collect(out scrape, self shard.NodeID, cluster map[shard.NodeID]string) {
 	m.mu.Lock()
+	active := m.gate.State().Active
 	for id := range m.nodes {
-		if _, ok := cluster[id]; !ok {
+		_, listed := cluster[id]
+		if label := memberLabel(m.cluster, m.labeledAt, id); !listed || label != memberLabel(m.cluster, active, id) {
+			m.roundTrips.DeleteLabelValues(label)
+			m.failures.DeleteLabelValues(label)
+		}
+		if !listed {
 			delete(m.nodes, id)
-			m.roundTrips.DeleteLabelValues(memberLabel(m.cluster, id))
-			m.failures.DeleteLabelValues(memberLabel(m.cluster, id))
 		}
 	}
+	m.labeledAt = active
 	nodes := maps.Clone(m.nodes) // a scrape may block
 	m.mu.Unlock()
+	local := memberLabel(m.cluster, active, self)
 	for id, left := range nodes {
-		labels := prometheus.Labels{"Local": memberLabel(m.cluster, self), "Remote": memberLabel(m.cluster, id)}
+		labels := prometheus.Labels{"Local": local, "Remote": memberLabel(m.cluster, active, id)}
 		out.gauge("etcd_network_active_peers", labels, float64(min(left, 1)),
 			"Whether a peer has answered a probe in the last 5 seconds (1) or not (0).")
 	}

@@ -9,8 +9,11 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/kiloraft/kiloraft/etcd/member"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/network/certs/certstest"
 	"github.com/kiloraft/kiloraft/node/join"
+	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/clusterid"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
@@ -65,4 +68,22 @@ func TestAnotherClustersMemberIsNotFound(t *testing.T) {
 			&etcdpb.MemberUpdateRequest{ID: id, PeerURLs: own.cfg.Member.PeerURLs}))
 		own.expect(rpctypes.ErrGRPCBadLeaderTransferee)(own.MoveLeader(ctx, &etcdpb.MoveLeaderRequest{TargetID: id}))
 	}
+}
+
+func TestMemberIDsOfVersion15AreAccepted(t *testing.T) {
+	nodes, ctx := newEtcdNodes(t, 2, 1), t.Context()
+	a := nodes[0]
+	startEtcdNodes(a)
+	former := func(id uint64) uint64 {
+		return clusterid.MemberID(a.cluster, clusterversion.V15, shard.NodeID(uint32(id)))
+	}
+	added := must(a.add(nodes[1], true)).Member.ID
+	if s := a.status(); float64(added) == float64(s.Header.MemberId) || s.Leader != a.id {
+		t.Errorf("member %x has the status %v, and has added member %x", a.id, s, added)
+	}
+	must(a.MoveLeader(ctx, &etcdpb.MoveLeaderRequest{TargetID: former(a.id)}))
+	a.expect(rpctypes.ErrGRPCLearnerNotReady)(a.promote(former(added)))
+	must(a.MemberUpdate(ctx, &etcdpb.MemberUpdateRequest{ID: former(added), PeerURLs: nodes[1].cfg.Member.PeerURLs}))
+	must(a.remove(former(added)))
+	a.expectList("a", 1)
 }

@@ -210,7 +210,7 @@ func (s *server) startNode(ctx context.Context) error {
 		return err
 	}
 	s.dialer = newNodeDialer(s, router.NewGRPCDialer(s.security.credentials(), grpc.WithStreamInterceptor(asNode), s.links.option()))
-	s.probes = newProbeMetrics(s.identity.Cluster)
+	s.probes = newProbeMetrics(s.identity.Cluster, s.engine.Gate())
 	s.journal = history.NewJournal(s.env.Now, s.identity.Node, s.identity.Incarnation)
 	budget := s.cfg.budget()
 	s.node, err = node.New(node.Config{

@@ -6,6 +6,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/clusterid"
 )
@@ -64,5 +65,9 @@ func (s *clusterState) replaceNodeText(id uint64) string {
 // removeLostText returns the steps that remove a node which is permanently lost.
 func (s *clusterState) removeLostText(id uint64) string {
 	cluster, _ := api.ToClusterID(s.now.GetClusterId()) // every status has one
-	return fmt.Sprintf(s.advice().removeLost, id, clusterid.MemberID(cluster, shard.NodeID(id)))
+	var active clusterversion.Version
+	for _, n := range s.now.GetNodeInfos() {
+		active = max(active, api.ToClusterVersions(n.GetClusterVersions()).Active)
+	}
+	return fmt.Sprintf(s.advice().removeLost, id, clusterid.MemberID(cluster, active, shard.NodeID(id)))
 }

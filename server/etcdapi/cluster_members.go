@@ -24,9 +24,11 @@ type Members interface {
 }
 
 // memberID returns the ID under which clients know a node.
-func (s *Server) memberID(id shard.NodeID) uint64 { return clusterid.MemberID(s.cfg.Cluster, id) }
+func (s *Server) memberID(id shard.NodeID) uint64 {
+	return clusterid.MemberID(s.cfg.Cluster, s.cfg.Gate.State().Active, id)
+}
 
-// nodeOf is the inverse of memberID. No node has the result for another cluster's member.
+// nodeOf is the inverse of memberID at any cluster version. No node has the result for another cluster's member.
 func (s *Server) nodeOf(member uint64) shard.NodeID { return clusterid.NodeOf(s.cfg.Cluster, member) }
 
 // membersService replaces clusterService if there is a Config.Members.

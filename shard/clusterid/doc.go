@@ -13,8 +13,18 @@
 //
 // # Member IDs
 //
-// If byte 6 is 0x81, a member ID has bytes 0 to 3 of the cluster ID in its high half, and the node ID in its low half.
-// In any other cluster it is the node ID. The choice is part of the cluster ID, so every node knows it before it has
-// read a record, and neither an upgrade nor a finalization changes it. A fork may run beside the cluster from whose
-// copy it was forced, so it gets member IDs of its own.
+// If byte 6 is 0x81, a member ID has a tag from the cluster ID in its high half, and the node ID in its low half. In
+// any other cluster it is the node ID. The choice is part of the cluster ID, so every node knows it before it has read
+// a record. A fork may run beside the cluster from whose copy it was forced, so it gets member IDs of its own.
+//
+// The tag depends on the active cluster version. For node 12 of cluster 5f3a9c01-…:
+//
+//	version 15    5f3a9c010000000c    bytes 0 to 3, with bit 60 set
+//	version 16      15f3a90000000c    the first 20 bits, with bit 52 set
+//
+// jq 1.6, JavaScript and Lua read numbers as doubles, which have 53 bits. To them, all IDs of version 15 in a cluster
+// are one number. An ID of version 16 is below 1<<53, so such a program can both compare it and pass it on.
+//
+// A node accepts both forms at every version. Scripts may have stored the former IDs, and nodes activate a version at
+// different moments.
 package clusterid

@@ -8,13 +8,17 @@ import (
 	"strings"
 	"testing"
 
+	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/test/kit/porttest"
 	"github.com/kiloraft/kiloraft/test/releases/releasetest"
 )
 
 // TestRollingUpgradeOfMembers upgrades three members of `kiloraft etcd` one by one, takes one back, and finalizes. No
-// operation of etcd's client may fail.
+// operation of etcd's client may fail, and the member IDs from before the upgrade stay valid.
 func TestRollingUpgradeOfMembers(t *testing.T) {
 	t.Parallel()
 	old := lastRelease(t)
@@ -28,7 +32,12 @@ func TestRollingUpgradeOfMembers(t *testing.T) {
 			c.Nodes[i].AwaitReady()
 		}
 	}
+	members := membersAt(t, c.Nodes[0])
+	former := listMembers(t, members)
 	restart(today, 0, 1, 2)
+	if listed := listMembers(t, members); listed[2].ID != former[2].ID {
+		t.Errorf("before the finalization, member %x has become %x", former[2].ID, listed[2].ID)
+	}
 	restart(old, 0)
 	restart(today, 0)
 	var s struct{ To clusterversion.Version }
@@ -38,8 +47,35 @@ func TestRollingUpgradeOfMembers(t *testing.T) {
 		t.Fatalf("the finalization: %+v, %v", s, err)
 	}
 	restart(today, 1)
+	releasetest.Eventually(t, func() error {
+		q := &etcdpb.MemberUpdateRequest{ID: former[2].ID, PeerURLs: former[2].PeerURLs}
+		r, err := members.MemberUpdate(t.Context(), q)
+		if err == nil && r.Members[2].ID >= 1<<53 {
+			err = fmt.Errorf("after the finalization, a double cannot hold member ID %x", r.Members[2].ID)
+		}
+		return err
+	})
 	clients.progress()
 	t.Logf("none failed of %v", clients.finish()[0])
+}
+
+func membersAt(t *testing.T, n *node) etcdpb.ClusterClient {
+	conn, err := grpc.NewClient("passthrough:///"+n.Address, grpc.WithNoProxy(),
+		grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = conn.Close() })
+	return etcdpb.NewClusterClient(conn)
+}
+
+func listMembers(t *testing.T, c etcdpb.ClusterClient) (members []*etcdpb.Member) {
+	releasetest.Eventually(t, func() error {
+		r, err := c.MemberList(t.Context(), &etcdpb.MemberListRequest{Linearizable: true})
+		members = r.GetMembers()
+		return err
+	})
+	return members
 }
 
 // startMembers starts three members, and returns their peer addresses and a function that starts one again.
