@@ -42,6 +42,8 @@ const (
 	migrationLogInterval = 10 * time.Second
 	// peersNamedMax bounds the peers that a message names.
 	peersNamedMax = 5
+	// migratesSince is the version of the first binary that never runs below clusterversion.Oldest.
+	migratesSince = clusterversion.V15
 )
 
 const migrationWaitsFor = "a quorum of its cluster to start with this binary, before it migrates its store"
@@ -118,7 +120,7 @@ type peerState int
 const (
 	peerSilent   peerState = iota // no node of this cluster has answered
 	peerOlder                     // it runs below clusterversion.Oldest
-	peerWaiting                   // it has this binary, and does not run yet
+	peerWaiting                   // its binary migrates stores too, and it does not run yet
 	peerMigrated                  // it runs, and its store is at clusterversion.Oldest or later
 )
 
@@ -183,9 +185,9 @@ func (s *server) askPeer(cluster shard.ClusterID, address string) peerAnswer {
 		a.detail = err.Error()
 	case said.Cluster != cluster:
 		a.detail = "it is no node of this cluster"
-	case said.Newest >= clusterversion.Newest && isUndecided(said):
+	case said.Newest >= migratesSince && isUndecided(said):
 		a.state = peerWaiting
-	case said.Newest >= clusterversion.Newest, said.Newest >= clusterversion.Oldest && s.isFinalized(address):
+	case said.Newest >= migratesSince, said.Newest >= clusterversion.Oldest && s.isFinalized(address):
 		a.state = peerMigrated
 	case said.Newest >= clusterversion.Oldest:
 		a.state, a.detail = peerOlder, fmt.Sprintf("node %d, not finalized at version %d", said.Node, clusterversion.Oldest)

@@ -74,8 +74,11 @@ func (p *fakePeer) Info(context.Context, *pb.InfoRequest) (*pb.InfoResponse, err
 	if versions == nil {
 		return nil, errors.New("unavailable")
 	}
-	return &pb.InfoResponse{ClusterId: p.cluster[:], NodeId: 2, NewestClusterVersion: versions.Newest,
-		Nodes: []*pb.NodeAddress{{NodeId: 2, Address: "127.0.0.1:1"}}}, nil
+	info := &pb.InfoResponse{ClusterId: p.cluster[:], NodeId: 2, NewestClusterVersion: versions.Newest}
+	if waits := versions.Newest > 14 && versions.Active < 14; !waits {
+		info.Nodes = []*pb.NodeAddress{{NodeId: 2, Address: "127.0.0.1:1"}}
+	}
+	return info, nil
 }
 
 func (p *fakePeer) NodeReport(context.Context, *pb.NodeReportRequest) (*pb.NodeReportResponse, error) {
@@ -119,6 +122,7 @@ func TestMigrationWaitsForASilentPeer(t *testing.T) {
 		"an older binary":             {&pb.ClusterVersions{Newest: 13, Minimum: 13, Active: 13}, "with a binary of version 13"},
 		"0.14.0, not finalized":       {&pb.ClusterVersions{Newest: 14, Minimum: 13, Active: 13}, "not finalized at version 14"},
 		"0.14.0, during finalization": {&pb.ClusterVersions{Newest: 14, Minimum: 14, Active: 13}, ""},
+		"0.15.0, which waits too":     {&pb.ClusterVersions{Newest: 15, Minimum: 13, Active: 13}, ""},
 		"this binary":                 {&pb.ClusterVersions{Newest: uint32(clusterversion.Newest), Minimum: 14, Active: 14}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
