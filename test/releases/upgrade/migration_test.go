@@ -73,7 +73,7 @@ func TestMigration(t *testing.T) {
 	forMigratedVersions(t, func(t *testing.T, old earlier) { testMigration(startOldCluster(t, old.binary, 3)) })
 }
 
-func TestMigrationOfTheLastReleaseWithoutFinalization(t *testing.T) {
+func TestMigrationOfVersion14WithoutFinalization(t *testing.T) {
 	t.Parallel()
 	testMigration(startOldCluster(t, releasetest.Binary(t, history.Release85b0b914), 3, "--cluster-version", "13"))
 }
@@ -113,8 +113,8 @@ func testMigration(c *cluster) {
 	c.finalize()
 }
 
-// A node that was down during the migration, and returns with its old binary, stops nobody but itself. The last
-// release even follows the others.
+// A node that was down during the migration, and returns with its old binary, stops nobody but itself. One of
+// 0.14.0 even follows the others.
 func TestOldNodeReturnsAfterTheMigration(t *testing.T) {
 	t.Parallel()
 	old := releasetest.Binary(t, history.Release85b0b914)
