@@ -124,6 +124,8 @@ type Config struct {
 	LogLevel *loglevel.Override
 	// ExpiringCertificates returns the certificates that are due for a warning.
 	ExpiringCertificates func() []*pb.ExpiringCertificate
+	// ExpiringClients is the same for the certificates of connected clients.
+	ExpiringClients func() []*pb.ExpiringClient
 }
 
 // RaftConfig is the part of raftgroup.Config that a node passes on.

@@ -40,6 +40,9 @@ func (s *routerSet) close() {
 	s.each((*router.Router).Close)
 }
 
+// ConnectRouters makes all routers of the node connect to all nodes now, instead of at their first request for each.
+func (n *Node) ConnectRouters() { n.routers.each((*router.Router).ConnectAll) }
+
 // NewWatchRouter returns a router that is only for watches, and ends with the node. It has connections of its own, so
 // its events delay no request, and it reads their values from the node's replicas (package localvalues).
 //

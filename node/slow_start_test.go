@@ -61,6 +61,7 @@ func TestSlowStartDoesNotPassForCaughtUp(t *testing.T) {
 		Probes: unobserved{}, ProcessorTime: func() ProcessorTime { return ProcessorTime{} },
 		Gauges: func() []Gauge { return nil }, SettingChanged: func(string, string) {}, Stop: func(error) {},
 		ContinueRestore: func() {}, ContinueStandby: func() {}, LogLevel: new(loglevel.Override),
+		ExpiringClients:      func() []*pb.ExpiringClient { return nil },
 		ExpiringCertificates: func() []*pb.ExpiringCertificate { return nil }})
 	if err != nil {
 		t.Fatal(err)

@@ -145,6 +145,17 @@ func (r *Router) usableNode(id shard.NodeID) *node {
 	return n
 }
 
+// ConnectAll opens a connection to each known node that has none, unless the router is backing off from it.
+func (r *Router) ConnectAll() {
+	r.post(func() {
+		for _, n := range r.sortedNodes() {
+			if r.fatal == nil && n.conn == nil && r.now >= n.retryAt {
+				r.connect(n)
+			}
+		}
+	})
+}
+
 // seenAlive ends the long backoff of a node that was just elected: it is back.
 func (r *Router) seenAlive(id shard.NodeID) {
 	if n := r.nodes[id]; n != nil && n.conn == nil {

@@ -6,14 +6,22 @@ import (
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/network/certs"
+	"github.com/kiloraft/kiloraft/network/retry"
 	"github.com/kiloraft/kiloraft/node"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// expiryInterval is the time between two looks at the certificates of a node that has no handshakes.
-const expiryInterval = time.Minute
+const (
+	// expiryInterval is the time between two looks at the certificates of a node that has no handshakes.
+	expiryInterval = time.Minute
+	// connectAheadInterval is the time between two runs of connectBeforeExpiry.
+	connectAheadInterval = 5 * time.Second
+	// expiringClientsMax bounds the certificates of one port's clients in a node's report.
+	expiringClientsMax = 20
+)
 
 // portCertificates are the certificates of one port.
 type portCertificates struct {
@@ -71,6 +79,49 @@ func (s *server) expiringCertificates() (due []*pb.ExpiringCertificate) {
 		}
 	}
 	return due
+}
+
+// expiringClients is node.Config.ExpiringClients.
+func (s *server) expiringClients() (due []*pb.ExpiringClient) {
+	for _, port := range s.certificates() {
+		clients := port.ExpiringClients()
+		for _, c := range clients[:min(len(clients), expiringClientsMax)] {
+			due = append(due, &pb.ExpiringClient{Name: shard.FormatUserKey([]byte(c.Name)), Authority: c.IsAuthority,
+				ShortLived: c.IsShortLived, ExpiryUnix: c.At.Unix(), Connections: uint32(c.Connections),
+				Address: c.Address.String()})
+		}
+	}
+	return due
+}
+
+// connectBeforeExpiry keeps the node connected to all others while handshakes between them may soon fail, until ctx
+// ends. watchClients create the routers of watches.
+//
+// etcd's members do all their work over connections that they open at their start. A node has several connections to
+// each peer, and opens most of them at their first use. After an expiry, it could therefore serve neither its first
+// watch nor the requests for a new leader.
+func (s *server) connectBeforeExpiry(ctx context.Context, watchClients ...func() *client.Client) error {
+	for source := s.security.source; source != nil; {
+		if source.HandshakesMayFailSoon() {
+			for _, create := range watchClients {
+				create()
+			}
+			s.node.ConnectRouters()
+			s.callAllNodes()
+		}
+		if retry.Sleep(ctx, env.UntilNext(s.env, connectAheadInterval)) != nil {
+			break
+		}
+	}
+	return nil
+}
+
+// callAllNodes opens the connections for calls between nodes, including the one by which the node calls itself. The
+// calls also keep gRPC from closing them as idle.
+func (s *server) callAllNodes() {
+	for _, address := range s.node.Addresses() {
+		s.peers.info(address, &pb.InfoRequest{}, connectAheadInterval, func(*pb.InfoResponse, error) {})
+	}
 }
 
 // logExpiries warns of expiring certificates until ctx ends.

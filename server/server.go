@@ -224,7 +224,7 @@ func (s *server) startNode(ctx context.Context) error {
 		Join:  s.cfg.Join, UnixNow: unixNow, RowCacheBytes: budget.RowCache, WriteBytesMax: budget.Writes, RaftQueueBytesMax: budget.RaftQueue,
 		SettingChanged: s.journal.SettingChanged, LogLevel: s.logLevel, ExpiringCertificates: s.expiringCertificates,
 		Counts: replica.CountConfig{Bytes: budget.CountIndex}, Sweeps: replica.SweepConfig{StepsMax: sweepStepsMax(), RestFactor: sweepRestFactor},
-		SubscriptionBytes: budget.Subscriptions,
+		SubscriptionBytes: budget.Subscriptions, ExpiringClients: s.expiringClients,
 	})
 	if errors.Is(err, raftgroup.ErrRaftPanicked) || errors.Is(err, shard.ErrMalformed) {
 		err = withReplaceAdvice(fmt.Errorf("%w: %w", storage.ErrDamaged, err), s.cfg.replaceAdvice())
@@ -277,7 +277,8 @@ func (s *server) serve(ctx context.Context) error {
 		s.security.members.Follow(s.identity.Node, s.node.Members().Known)
 	}
 	s.callers = s.newCallRecorder()
-	s.etcd = etcdapi.New(s.etcdConfig())
+	etcdConfig := s.etcdConfig()
+	s.etcd = etcdapi.New(etcdConfig)
 	if s.etcdPort != nil {
 		s.etcdPort.rpc = s.newEtcdRPC(refuseOtherService, grpc.InTapHandle(s.etcd.Shed))
 	}
@@ -286,6 +287,7 @@ func (s *server) serve(ctx context.Context) error {
 	all.Go(func() error { return s.record(ctx) })
 	all.Go(func() error { return s.copyHistories(ctx) })
 	all.Go(func() error { return s.logExpiries(ctx) })
+	all.Go(func() error { return s.connectBeforeExpiry(ctx, etcdConfig.WatchClient, etcdConfig.BulkClient) })
 	if s.cfg.hasDataDir() {
 		all.Go(func() error {
 			rejoin.RecordPeers(ctx, datadir.Dir(s.cfg.Member.DataDir), s.node, s.log)

@@ -1947,6 +1947,7 @@ type NodeInfo struct {
 	SlowPeers            []*SlowPeer            `protobuf:"bytes,62,rep,name=slow_peers,json=slowPeers,proto3" json:"slow_peers,omitempty"`
 	Name                 string                 `protobuf:"bytes,63,opt,name=name,proto3" json:"name,omitempty"` // the --name of a member of `kiloraft etcd`; not in the reports that nodes send each other
 	ExpiringCertificates []*ExpiringCertificate `protobuf:"bytes,64,rep,name=expiring_certificates,json=expiringCertificates,proto3" json:"expiring_certificates,omitempty"`
+	ExpiringClients      []*ExpiringClient      `protobuf:"bytes,70,rep,name=expiring_clients,json=expiringClients,proto3" json:"expiring_clients,omitempty"` // the most urgent ones of each port
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -2212,6 +2213,13 @@ func (x *NodeInfo) GetExpiringCertificates() []*ExpiringCertificate {
 	return nil
 }
 
+func (x *NodeInfo) GetExpiringClients() []*ExpiringClient {
+	if x != nil {
+		return x.ExpiringClients
+	}
+	return nil
+}
+
 // ExpiringCertificate is a certificate on which a node depends, and which is due for a warning.
 type ExpiringCertificate struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2297,6 +2305,91 @@ func (x *ExpiringCertificate) GetCritical() bool {
 	return false
 }
 
+// ExpiringClient is a certificate that is due for a warning, and with which clients have connected to a node.
+type ExpiringClient struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Authority     bool                   `protobuf:"varint,2,opt,name=authority,proto3" json:"authority,omitempty"`                     // it is a CA of the clients' certificates
+	ShortLived    bool                   `protobuf:"varint,3,opt,name=short_lived,json=shortLived,proto3" json:"short_lived,omitempty"` // its lifetime is about 90 days at most
+	ExpiryUnix    int64                  `protobuf:"varint,4,opt,name=expiry_unix,json=expiryUnix,proto3" json:"expiry_unix,omitempty"`
+	Connections   uint32                 `protobuf:"varint,5,opt,name=connections,proto3" json:"connections,omitempty"`
+	Address       string                 `protobuf:"bytes,6,opt,name=address,proto3" json:"address,omitempty"` // of one of the connections
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExpiringClient) Reset() {
+	*x = ExpiringClient{}
+	mi := &file_api_kiloraft_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExpiringClient) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExpiringClient) ProtoMessage() {}
+
+func (x *ExpiringClient) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExpiringClient.ProtoReflect.Descriptor instead.
+func (*ExpiringClient) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *ExpiringClient) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ExpiringClient) GetAuthority() bool {
+	if x != nil {
+		return x.Authority
+	}
+	return false
+}
+
+func (x *ExpiringClient) GetShortLived() bool {
+	if x != nil {
+		return x.ShortLived
+	}
+	return false
+}
+
+func (x *ExpiringClient) GetExpiryUnix() int64 {
+	if x != nil {
+		return x.ExpiryUnix
+	}
+	return 0
+}
+
+func (x *ExpiringClient) GetConnections() uint32 {
+	if x != nil {
+		return x.Connections
+	}
+	return 0
+}
+
+func (x *ExpiringClient) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
 // RecurringRefusal is a limit that keeps refusing the clients of a node.
 type RecurringRefusal struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2310,7 +2403,7 @@ type RecurringRefusal struct {
 
 func (x *RecurringRefusal) Reset() {
 	*x = RecurringRefusal{}
-	mi := &file_api_kiloraft_proto_msgTypes[30]
+	mi := &file_api_kiloraft_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2322,7 +2415,7 @@ func (x *RecurringRefusal) String() string {
 func (*RecurringRefusal) ProtoMessage() {}
 
 func (x *RecurringRefusal) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[30]
+	mi := &file_api_kiloraft_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2335,7 +2428,7 @@ func (x *RecurringRefusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecurringRefusal.ProtoReflect.Descriptor instead.
 func (*RecurringRefusal) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{30}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RecurringRefusal) GetKind() uint32 {
@@ -2378,7 +2471,7 @@ type BrokenLink struct {
 
 func (x *BrokenLink) Reset() {
 	*x = BrokenLink{}
-	mi := &file_api_kiloraft_proto_msgTypes[31]
+	mi := &file_api_kiloraft_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2390,7 +2483,7 @@ func (x *BrokenLink) String() string {
 func (*BrokenLink) ProtoMessage() {}
 
 func (x *BrokenLink) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[31]
+	mi := &file_api_kiloraft_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2403,7 +2496,7 @@ func (x *BrokenLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BrokenLink.ProtoReflect.Descriptor instead.
 func (*BrokenLink) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{31}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *BrokenLink) GetNode() uint64 {
@@ -2440,7 +2533,7 @@ type RefusedStore struct {
 
 func (x *RefusedStore) Reset() {
 	*x = RefusedStore{}
-	mi := &file_api_kiloraft_proto_msgTypes[32]
+	mi := &file_api_kiloraft_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2452,7 +2545,7 @@ func (x *RefusedStore) String() string {
 func (*RefusedStore) ProtoMessage() {}
 
 func (x *RefusedStore) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[32]
+	mi := &file_api_kiloraft_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2465,7 +2558,7 @@ func (x *RefusedStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusedStore.ProtoReflect.Descriptor instead.
 func (*RefusedStore) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{32}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RefusedStore) GetNode() uint64 {
@@ -2510,7 +2603,7 @@ type Processors struct {
 
 func (x *Processors) Reset() {
 	*x = Processors{}
-	mi := &file_api_kiloraft_proto_msgTypes[33]
+	mi := &file_api_kiloraft_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2522,7 +2615,7 @@ func (x *Processors) String() string {
 func (*Processors) ProtoMessage() {}
 
 func (x *Processors) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[33]
+	mi := &file_api_kiloraft_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2535,7 +2628,7 @@ func (x *Processors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Processors.ProtoReflect.Descriptor instead.
 func (*Processors) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{33}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Processors) GetCount() float64 {
@@ -2584,7 +2677,7 @@ type LargeKey struct {
 
 func (x *LargeKey) Reset() {
 	*x = LargeKey{}
-	mi := &file_api_kiloraft_proto_msgTypes[34]
+	mi := &file_api_kiloraft_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2596,7 +2689,7 @@ func (x *LargeKey) String() string {
 func (*LargeKey) ProtoMessage() {}
 
 func (x *LargeKey) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[34]
+	mi := &file_api_kiloraft_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2609,7 +2702,7 @@ func (x *LargeKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LargeKey.ProtoReflect.Descriptor instead.
 func (*LargeKey) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{34}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *LargeKey) GetKey() []byte {
@@ -2643,7 +2736,7 @@ type ListShardsRequest struct {
 
 func (x *ListShardsRequest) Reset() {
 	*x = ListShardsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[35]
+	mi := &file_api_kiloraft_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2655,7 +2748,7 @@ func (x *ListShardsRequest) String() string {
 func (*ListShardsRequest) ProtoMessage() {}
 
 func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[35]
+	mi := &file_api_kiloraft_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2668,7 +2761,7 @@ func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsRequest.ProtoReflect.Descriptor instead.
 func (*ListShardsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{35}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ListShardsRequest) GetId() uint64 {
@@ -2738,7 +2831,7 @@ type ListShardsResponse struct {
 
 func (x *ListShardsResponse) Reset() {
 	*x = ListShardsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[36]
+	mi := &file_api_kiloraft_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2750,7 +2843,7 @@ func (x *ListShardsResponse) String() string {
 func (*ListShardsResponse) ProtoMessage() {}
 
 func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[36]
+	mi := &file_api_kiloraft_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2763,7 +2856,7 @@ func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsResponse.ProtoReflect.Descriptor instead.
 func (*ListShardsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{36}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ListShardsResponse) GetShards() []*ShardInfo {
@@ -2807,7 +2900,7 @@ type ShardInfo struct {
 
 func (x *ShardInfo) Reset() {
 	*x = ShardInfo{}
-	mi := &file_api_kiloraft_proto_msgTypes[37]
+	mi := &file_api_kiloraft_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2819,7 +2912,7 @@ func (x *ShardInfo) String() string {
 func (*ShardInfo) ProtoMessage() {}
 
 func (x *ShardInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[37]
+	mi := &file_api_kiloraft_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2832,7 +2925,7 @@ func (x *ShardInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardInfo.ProtoReflect.Descriptor instead.
 func (*ShardInfo) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{37}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ShardInfo) GetDescriptor_() *Descriptor {
@@ -2958,7 +3051,7 @@ type ReplicaInfo struct {
 
 func (x *ReplicaInfo) Reset() {
 	*x = ReplicaInfo{}
-	mi := &file_api_kiloraft_proto_msgTypes[38]
+	mi := &file_api_kiloraft_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2970,7 +3063,7 @@ func (x *ReplicaInfo) String() string {
 func (*ReplicaInfo) ProtoMessage() {}
 
 func (x *ReplicaInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[38]
+	mi := &file_api_kiloraft_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2983,7 +3076,7 @@ func (x *ReplicaInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaInfo.ProtoReflect.Descriptor instead.
 func (*ReplicaInfo) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{38}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ReplicaInfo) GetShard() uint64 {
@@ -3273,7 +3366,7 @@ type Sweep struct {
 
 func (x *Sweep) Reset() {
 	*x = Sweep{}
-	mi := &file_api_kiloraft_proto_msgTypes[39]
+	mi := &file_api_kiloraft_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3285,7 +3378,7 @@ func (x *Sweep) String() string {
 func (*Sweep) ProtoMessage() {}
 
 func (x *Sweep) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[39]
+	mi := &file_api_kiloraft_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3298,7 +3391,7 @@ func (x *Sweep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sweep.ProtoReflect.Descriptor instead.
 func (*Sweep) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{39}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Sweep) GetRevision() uint64 {
@@ -3351,7 +3444,7 @@ type OldParts struct {
 
 func (x *OldParts) Reset() {
 	*x = OldParts{}
-	mi := &file_api_kiloraft_proto_msgTypes[40]
+	mi := &file_api_kiloraft_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3363,7 +3456,7 @@ func (x *OldParts) String() string {
 func (*OldParts) ProtoMessage() {}
 
 func (x *OldParts) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[40]
+	mi := &file_api_kiloraft_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3376,7 +3469,7 @@ func (x *OldParts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OldParts.ProtoReflect.Descriptor instead.
 func (*OldParts) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{40}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *OldParts) GetCount() uint64 {
@@ -3427,7 +3520,7 @@ type HeldPart struct {
 
 func (x *HeldPart) Reset() {
 	*x = HeldPart{}
-	mi := &file_api_kiloraft_proto_msgTypes[41]
+	mi := &file_api_kiloraft_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3439,7 +3532,7 @@ func (x *HeldPart) String() string {
 func (*HeldPart) ProtoMessage() {}
 
 func (x *HeldPart) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[41]
+	mi := &file_api_kiloraft_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3452,7 +3545,7 @@ func (x *HeldPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldPart.ProtoReflect.Descriptor instead.
 func (*HeldPart) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{41}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *HeldPart) GetAttempt() string {
@@ -3494,7 +3587,7 @@ type BlockedKeys struct {
 
 func (x *BlockedKeys) Reset() {
 	*x = BlockedKeys{}
-	mi := &file_api_kiloraft_proto_msgTypes[42]
+	mi := &file_api_kiloraft_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3506,7 +3599,7 @@ func (x *BlockedKeys) String() string {
 func (*BlockedKeys) ProtoMessage() {}
 
 func (x *BlockedKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[42]
+	mi := &file_api_kiloraft_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3519,7 +3612,7 @@ func (x *BlockedKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockedKeys.ProtoReflect.Descriptor instead.
 func (*BlockedKeys) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{42}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *BlockedKeys) GetStart() []byte {
@@ -3547,7 +3640,7 @@ type HotKey struct {
 
 func (x *HotKey) Reset() {
 	*x = HotKey{}
-	mi := &file_api_kiloraft_proto_msgTypes[43]
+	mi := &file_api_kiloraft_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3559,7 +3652,7 @@ func (x *HotKey) String() string {
 func (*HotKey) ProtoMessage() {}
 
 func (x *HotKey) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[43]
+	mi := &file_api_kiloraft_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3572,7 +3665,7 @@ func (x *HotKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HotKey.ProtoReflect.Descriptor instead.
 func (*HotKey) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{43}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *HotKey) GetKey() []byte {
@@ -3606,7 +3699,7 @@ type ReplicaCheck struct {
 
 func (x *ReplicaCheck) Reset() {
 	*x = ReplicaCheck{}
-	mi := &file_api_kiloraft_proto_msgTypes[44]
+	mi := &file_api_kiloraft_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3618,7 +3711,7 @@ func (x *ReplicaCheck) String() string {
 func (*ReplicaCheck) ProtoMessage() {}
 
 func (x *ReplicaCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[44]
+	mi := &file_api_kiloraft_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3631,7 +3724,7 @@ func (x *ReplicaCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaCheck.ProtoReflect.Descriptor instead.
 func (*ReplicaCheck) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{44}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ReplicaCheck) GetIndex() uint64 {
@@ -3703,7 +3796,7 @@ type SnapshotSize struct {
 
 func (x *SnapshotSize) Reset() {
 	*x = SnapshotSize{}
-	mi := &file_api_kiloraft_proto_msgTypes[45]
+	mi := &file_api_kiloraft_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3715,7 +3808,7 @@ func (x *SnapshotSize) String() string {
 func (*SnapshotSize) ProtoMessage() {}
 
 func (x *SnapshotSize) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[45]
+	mi := &file_api_kiloraft_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3728,7 +3821,7 @@ func (x *SnapshotSize) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotSize.ProtoReflect.Descriptor instead.
 func (*SnapshotSize) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{45}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *SnapshotSize) GetBytes() uint64 {
@@ -3773,7 +3866,7 @@ type MemberProgress struct {
 
 func (x *MemberProgress) Reset() {
 	*x = MemberProgress{}
-	mi := &file_api_kiloraft_proto_msgTypes[46]
+	mi := &file_api_kiloraft_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3785,7 +3878,7 @@ func (x *MemberProgress) String() string {
 func (*MemberProgress) ProtoMessage() {}
 
 func (x *MemberProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[46]
+	mi := &file_api_kiloraft_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3798,7 +3891,7 @@ func (x *MemberProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberProgress.ProtoReflect.Descriptor instead.
 func (*MemberProgress) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{46}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *MemberProgress) GetReplica() uint64 {
@@ -3854,7 +3947,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[47]
+	mi := &file_api_kiloraft_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3866,7 +3959,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[47]
+	mi := &file_api_kiloraft_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3879,7 +3972,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{47}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *HistoryRequest) GetSeconds() uint32 {
@@ -3916,7 +4009,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[48]
+	mi := &file_api_kiloraft_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3928,7 +4021,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[48]
+	mi := &file_api_kiloraft_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3941,7 +4034,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{48}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *HistoryResponse) GetTimeline() *Timeline {
@@ -3992,7 +4085,7 @@ type ClusterEvent struct {
 
 func (x *ClusterEvent) Reset() {
 	*x = ClusterEvent{}
-	mi := &file_api_kiloraft_proto_msgTypes[49]
+	mi := &file_api_kiloraft_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4004,7 +4097,7 @@ func (x *ClusterEvent) String() string {
 func (*ClusterEvent) ProtoMessage() {}
 
 func (x *ClusterEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[49]
+	mi := &file_api_kiloraft_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4017,7 +4110,7 @@ func (x *ClusterEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterEvent.ProtoReflect.Descriptor instead.
 func (*ClusterEvent) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{49}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ClusterEvent) GetKind() string {
@@ -4111,7 +4204,7 @@ type Timeline struct {
 
 func (x *Timeline) Reset() {
 	*x = Timeline{}
-	mi := &file_api_kiloraft_proto_msgTypes[50]
+	mi := &file_api_kiloraft_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4123,7 +4216,7 @@ func (x *Timeline) String() string {
 func (*Timeline) ProtoMessage() {}
 
 func (x *Timeline) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[50]
+	mi := &file_api_kiloraft_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4136,7 +4229,7 @@ func (x *Timeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timeline.ProtoReflect.Descriptor instead.
 func (*Timeline) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{50}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Timeline) GetStartUnix() float64 {
@@ -4187,7 +4280,7 @@ type HistoryNode struct {
 
 func (x *HistoryNode) Reset() {
 	*x = HistoryNode{}
-	mi := &file_api_kiloraft_proto_msgTypes[51]
+	mi := &file_api_kiloraft_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4199,7 +4292,7 @@ func (x *HistoryNode) String() string {
 func (*HistoryNode) ProtoMessage() {}
 
 func (x *HistoryNode) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[51]
+	mi := &file_api_kiloraft_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4212,7 +4305,7 @@ func (x *HistoryNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryNode.ProtoReflect.Descriptor instead.
 func (*HistoryNode) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{51}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *HistoryNode) GetId() uint64 {
@@ -4272,7 +4365,7 @@ type Series struct {
 
 func (x *Series) Reset() {
 	*x = Series{}
-	mi := &file_api_kiloraft_proto_msgTypes[52]
+	mi := &file_api_kiloraft_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4284,7 +4377,7 @@ func (x *Series) String() string {
 func (*Series) ProtoMessage() {}
 
 func (x *Series) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[52]
+	mi := &file_api_kiloraft_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4297,7 +4390,7 @@ func (x *Series) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Series.ProtoReflect.Descriptor instead.
 func (*Series) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{52}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Series) GetReadsPerSecond() []float32 {
@@ -4429,7 +4522,7 @@ type CallersRequest struct {
 
 func (x *CallersRequest) Reset() {
 	*x = CallersRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[53]
+	mi := &file_api_kiloraft_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4441,7 +4534,7 @@ func (x *CallersRequest) String() string {
 func (*CallersRequest) ProtoMessage() {}
 
 func (x *CallersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[53]
+	mi := &file_api_kiloraft_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4454,7 +4547,7 @@ func (x *CallersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallersRequest.ProtoReflect.Descriptor instead.
 func (*CallersRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{53}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *CallersRequest) GetSeconds() uint32 {
@@ -4482,7 +4575,7 @@ type CallersResponse struct {
 
 func (x *CallersResponse) Reset() {
 	*x = CallersResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[54]
+	mi := &file_api_kiloraft_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4494,7 +4587,7 @@ func (x *CallersResponse) String() string {
 func (*CallersResponse) ProtoMessage() {}
 
 func (x *CallersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[54]
+	mi := &file_api_kiloraft_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4507,7 +4600,7 @@ func (x *CallersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallersResponse.ProtoReflect.Descriptor instead.
 func (*CallersResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{54}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *CallersResponse) GetWindowSeconds() uint32 {
@@ -4557,7 +4650,7 @@ type CallerRow struct {
 
 func (x *CallerRow) Reset() {
 	*x = CallerRow{}
-	mi := &file_api_kiloraft_proto_msgTypes[55]
+	mi := &file_api_kiloraft_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4569,7 +4662,7 @@ func (x *CallerRow) String() string {
 func (*CallerRow) ProtoMessage() {}
 
 func (x *CallerRow) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[55]
+	mi := &file_api_kiloraft_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4582,7 +4675,7 @@ func (x *CallerRow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallerRow.ProtoReflect.Descriptor instead.
 func (*CallerRow) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{55}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *CallerRow) GetNode() uint64 {
@@ -4708,7 +4801,7 @@ type HeatMapRequest struct {
 
 func (x *HeatMapRequest) Reset() {
 	*x = HeatMapRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[56]
+	mi := &file_api_kiloraft_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4720,7 +4813,7 @@ func (x *HeatMapRequest) String() string {
 func (*HeatMapRequest) ProtoMessage() {}
 
 func (x *HeatMapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[56]
+	mi := &file_api_kiloraft_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4733,7 +4826,7 @@ func (x *HeatMapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeatMapRequest.ProtoReflect.Descriptor instead.
 func (*HeatMapRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{56}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *HeatMapRequest) GetSeconds() uint32 {
@@ -4769,7 +4862,7 @@ type HeatMapResponse struct {
 
 func (x *HeatMapResponse) Reset() {
 	*x = HeatMapResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[57]
+	mi := &file_api_kiloraft_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4781,7 +4874,7 @@ func (x *HeatMapResponse) String() string {
 func (*HeatMapResponse) ProtoMessage() {}
 
 func (x *HeatMapResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[57]
+	mi := &file_api_kiloraft_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4794,7 +4887,7 @@ func (x *HeatMapResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeatMapResponse.ProtoReflect.Descriptor instead.
 func (*HeatMapResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{57}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *HeatMapResponse) GetTimeline() *Timeline {
@@ -4842,7 +4935,7 @@ type HeatRow struct {
 
 func (x *HeatRow) Reset() {
 	*x = HeatRow{}
-	mi := &file_api_kiloraft_proto_msgTypes[58]
+	mi := &file_api_kiloraft_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4854,7 +4947,7 @@ func (x *HeatRow) String() string {
 func (*HeatRow) ProtoMessage() {}
 
 func (x *HeatRow) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[58]
+	mi := &file_api_kiloraft_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4867,7 +4960,7 @@ func (x *HeatRow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeatRow.ProtoReflect.Descriptor instead.
 func (*HeatRow) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{58}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *HeatRow) GetStart() []byte {
@@ -4933,7 +5026,7 @@ type HeatEvent struct {
 
 func (x *HeatEvent) Reset() {
 	*x = HeatEvent{}
-	mi := &file_api_kiloraft_proto_msgTypes[59]
+	mi := &file_api_kiloraft_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4945,7 +5038,7 @@ func (x *HeatEvent) String() string {
 func (*HeatEvent) ProtoMessage() {}
 
 func (x *HeatEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[59]
+	mi := &file_api_kiloraft_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4958,7 +5051,7 @@ func (x *HeatEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeatEvent.ProtoReflect.Descriptor instead.
 func (*HeatEvent) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{59}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *HeatEvent) GetEvent() *ShardEvent {
@@ -5014,7 +5107,7 @@ type ShardEvent struct {
 
 func (x *ShardEvent) Reset() {
 	*x = ShardEvent{}
-	mi := &file_api_kiloraft_proto_msgTypes[60]
+	mi := &file_api_kiloraft_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5026,7 +5119,7 @@ func (x *ShardEvent) String() string {
 func (*ShardEvent) ProtoMessage() {}
 
 func (x *ShardEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[60]
+	mi := &file_api_kiloraft_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5039,7 +5132,7 @@ func (x *ShardEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardEvent.ProtoReflect.Descriptor instead.
 func (*ShardEvent) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{60}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ShardEvent) GetKind() string {
@@ -5127,7 +5220,7 @@ type NodeHistoryRequest struct {
 
 func (x *NodeHistoryRequest) Reset() {
 	*x = NodeHistoryRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[61]
+	mi := &file_api_kiloraft_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5139,7 +5232,7 @@ func (x *NodeHistoryRequest) String() string {
 func (*NodeHistoryRequest) ProtoMessage() {}
 
 func (x *NodeHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[61]
+	mi := &file_api_kiloraft_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5152,7 +5245,7 @@ func (x *NodeHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeHistoryRequest.ProtoReflect.Descriptor instead.
 func (*NodeHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{61}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *NodeHistoryRequest) GetStartAgeSeconds() float64 {
@@ -5259,7 +5352,7 @@ type NodeHistoryResponse struct {
 
 func (x *NodeHistoryResponse) Reset() {
 	*x = NodeHistoryResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[62]
+	mi := &file_api_kiloraft_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5271,7 +5364,7 @@ func (x *NodeHistoryResponse) String() string {
 func (*NodeHistoryResponse) ProtoMessage() {}
 
 func (x *NodeHistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[62]
+	mi := &file_api_kiloraft_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5284,7 +5377,7 @@ func (x *NodeHistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeHistoryResponse.ProtoReflect.Descriptor instead.
 func (*NodeHistoryResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{62}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *NodeHistoryResponse) GetClusterId() []byte {
@@ -5389,7 +5482,7 @@ type NodeStep struct {
 
 func (x *NodeStep) Reset() {
 	*x = NodeStep{}
-	mi := &file_api_kiloraft_proto_msgTypes[63]
+	mi := &file_api_kiloraft_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5401,7 +5494,7 @@ func (x *NodeStep) String() string {
 func (*NodeStep) ProtoMessage() {}
 
 func (x *NodeStep) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[63]
+	mi := &file_api_kiloraft_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5414,7 +5507,7 @@ func (x *NodeStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStep.ProtoReflect.Descriptor instead.
 func (*NodeStep) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{63}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *NodeStep) GetRecorded() bool {
@@ -5542,7 +5635,7 @@ type StepKeys struct {
 
 func (x *StepKeys) Reset() {
 	*x = StepKeys{}
-	mi := &file_api_kiloraft_proto_msgTypes[64]
+	mi := &file_api_kiloraft_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5554,7 +5647,7 @@ func (x *StepKeys) String() string {
 func (*StepKeys) ProtoMessage() {}
 
 func (x *StepKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[64]
+	mi := &file_api_kiloraft_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5567,7 +5660,7 @@ func (x *StepKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepKeys.ProtoReflect.Descriptor instead.
 func (*StepKeys) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{64}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *StepKeys) GetReads() []byte {
@@ -5609,7 +5702,7 @@ type Latencies struct {
 
 func (x *Latencies) Reset() {
 	*x = Latencies{}
-	mi := &file_api_kiloraft_proto_msgTypes[65]
+	mi := &file_api_kiloraft_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5621,7 +5714,7 @@ func (x *Latencies) String() string {
 func (*Latencies) ProtoMessage() {}
 
 func (x *Latencies) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[65]
+	mi := &file_api_kiloraft_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5634,7 +5727,7 @@ func (x *Latencies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Latencies.ProtoReflect.Descriptor instead.
 func (*Latencies) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{65}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Latencies) GetFirstBucket() uint32 {
@@ -5665,7 +5758,7 @@ type Limit struct {
 
 func (x *Limit) Reset() {
 	*x = Limit{}
-	mi := &file_api_kiloraft_proto_msgTypes[66]
+	mi := &file_api_kiloraft_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5677,7 +5770,7 @@ func (x *Limit) String() string {
 func (*Limit) ProtoMessage() {}
 
 func (x *Limit) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[66]
+	mi := &file_api_kiloraft_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5690,7 +5783,7 @@ func (x *Limit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Limit.ProtoReflect.Descriptor instead.
 func (*Limit) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{66}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Limit) GetPrefix() []byte {
@@ -5739,7 +5832,7 @@ type LimitInfo struct {
 
 func (x *LimitInfo) Reset() {
 	*x = LimitInfo{}
-	mi := &file_api_kiloraft_proto_msgTypes[67]
+	mi := &file_api_kiloraft_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5751,7 +5844,7 @@ func (x *LimitInfo) String() string {
 func (*LimitInfo) ProtoMessage() {}
 
 func (x *LimitInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[67]
+	mi := &file_api_kiloraft_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5764,7 +5857,7 @@ func (x *LimitInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitInfo.ProtoReflect.Descriptor instead.
 func (*LimitInfo) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{67}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *LimitInfo) GetLimit() *Limit {
@@ -5801,7 +5894,7 @@ type QuotaUse struct {
 
 func (x *QuotaUse) Reset() {
 	*x = QuotaUse{}
-	mi := &file_api_kiloraft_proto_msgTypes[68]
+	mi := &file_api_kiloraft_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5813,7 +5906,7 @@ func (x *QuotaUse) String() string {
 func (*QuotaUse) ProtoMessage() {}
 
 func (x *QuotaUse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[68]
+	mi := &file_api_kiloraft_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5826,7 +5919,7 @@ func (x *QuotaUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaUse.ProtoReflect.Descriptor instead.
 func (*QuotaUse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{68}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *QuotaUse) GetKeys() uint64 {
@@ -5873,7 +5966,7 @@ type ListLimitsRequest struct {
 
 func (x *ListLimitsRequest) Reset() {
 	*x = ListLimitsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[69]
+	mi := &file_api_kiloraft_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5885,7 +5978,7 @@ func (x *ListLimitsRequest) String() string {
 func (*ListLimitsRequest) ProtoMessage() {}
 
 func (x *ListLimitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[69]
+	mi := &file_api_kiloraft_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5898,7 +5991,7 @@ func (x *ListLimitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLimitsRequest.ProtoReflect.Descriptor instead.
 func (*ListLimitsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{69}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ListLimitsRequest) GetWithoutUse() bool {
@@ -5917,7 +6010,7 @@ type ListLimitsResponse struct {
 
 func (x *ListLimitsResponse) Reset() {
 	*x = ListLimitsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[70]
+	mi := &file_api_kiloraft_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5929,7 +6022,7 @@ func (x *ListLimitsResponse) String() string {
 func (*ListLimitsResponse) ProtoMessage() {}
 
 func (x *ListLimitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[70]
+	mi := &file_api_kiloraft_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5942,7 +6035,7 @@ func (x *ListLimitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLimitsResponse.ProtoReflect.Descriptor instead.
 func (*ListLimitsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{70}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ListLimitsResponse) GetLimits() []*LimitInfo {
@@ -5963,7 +6056,7 @@ type RateUse struct {
 
 func (x *RateUse) Reset() {
 	*x = RateUse{}
-	mi := &file_api_kiloraft_proto_msgTypes[71]
+	mi := &file_api_kiloraft_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5975,7 +6068,7 @@ func (x *RateUse) String() string {
 func (*RateUse) ProtoMessage() {}
 
 func (x *RateUse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[71]
+	mi := &file_api_kiloraft_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5988,7 +6081,7 @@ func (x *RateUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RateUse.ProtoReflect.Descriptor instead.
 func (*RateUse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{71}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *RateUse) GetAdmittedPerSecond() float64 {
@@ -6027,7 +6120,7 @@ type SetLimitRequest struct {
 
 func (x *SetLimitRequest) Reset() {
 	*x = SetLimitRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[72]
+	mi := &file_api_kiloraft_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6039,7 +6132,7 @@ func (x *SetLimitRequest) String() string {
 func (*SetLimitRequest) ProtoMessage() {}
 
 func (x *SetLimitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[72]
+	mi := &file_api_kiloraft_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6052,7 +6145,7 @@ func (x *SetLimitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLimitRequest.ProtoReflect.Descriptor instead.
 func (*SetLimitRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{72}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *SetLimitRequest) GetPrefix() []byte {
@@ -6109,7 +6202,7 @@ type SetLimitResponse struct {
 
 func (x *SetLimitResponse) Reset() {
 	*x = SetLimitResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[73]
+	mi := &file_api_kiloraft_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6121,7 +6214,7 @@ func (x *SetLimitResponse) String() string {
 func (*SetLimitResponse) ProtoMessage() {}
 
 func (x *SetLimitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[73]
+	mi := &file_api_kiloraft_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6134,7 +6227,7 @@ func (x *SetLimitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLimitResponse.ProtoReflect.Descriptor instead.
 func (*SetLimitResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{73}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *SetLimitResponse) GetLimit() *Limit {
@@ -6177,7 +6270,7 @@ type RemoveLimitRequest struct {
 
 func (x *RemoveLimitRequest) Reset() {
 	*x = RemoveLimitRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[74]
+	mi := &file_api_kiloraft_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6189,7 +6282,7 @@ func (x *RemoveLimitRequest) String() string {
 func (*RemoveLimitRequest) ProtoMessage() {}
 
 func (x *RemoveLimitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[74]
+	mi := &file_api_kiloraft_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6202,7 +6295,7 @@ func (x *RemoveLimitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveLimitRequest.ProtoReflect.Descriptor instead.
 func (*RemoveLimitRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{74}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *RemoveLimitRequest) GetPrefix() []byte {
@@ -6244,7 +6337,7 @@ type RemoveLimitResponse struct {
 
 func (x *RemoveLimitResponse) Reset() {
 	*x = RemoveLimitResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[75]
+	mi := &file_api_kiloraft_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6256,7 +6349,7 @@ func (x *RemoveLimitResponse) String() string {
 func (*RemoveLimitResponse) ProtoMessage() {}
 
 func (x *RemoveLimitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[75]
+	mi := &file_api_kiloraft_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6269,7 +6362,7 @@ func (x *RemoveLimitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveLimitResponse.ProtoReflect.Descriptor instead.
 func (*RemoveLimitResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{75}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *RemoveLimitResponse) GetRemoved() *Limit {
@@ -6303,7 +6396,7 @@ type ImportLimitsRequest struct {
 
 func (x *ImportLimitsRequest) Reset() {
 	*x = ImportLimitsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[76]
+	mi := &file_api_kiloraft_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6315,7 +6408,7 @@ func (x *ImportLimitsRequest) String() string {
 func (*ImportLimitsRequest) ProtoMessage() {}
 
 func (x *ImportLimitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[76]
+	mi := &file_api_kiloraft_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6328,7 +6421,7 @@ func (x *ImportLimitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportLimitsRequest.ProtoReflect.Descriptor instead.
 func (*ImportLimitsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{76}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ImportLimitsRequest) GetRestoreId() uint64 {
@@ -6354,7 +6447,7 @@ type ImportLimitsResponse struct {
 
 func (x *ImportLimitsResponse) Reset() {
 	*x = ImportLimitsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[77]
+	mi := &file_api_kiloraft_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6366,7 +6459,7 @@ func (x *ImportLimitsResponse) String() string {
 func (*ImportLimitsResponse) ProtoMessage() {}
 
 func (x *ImportLimitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[77]
+	mi := &file_api_kiloraft_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6379,7 +6472,7 @@ func (x *ImportLimitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportLimitsResponse.ProtoReflect.Descriptor instead.
 func (*ImportLimitsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{77}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ImportLimitsResponse) GetLeftOut() []*Limit {
@@ -6397,7 +6490,7 @@ type ListSettingsRequest struct {
 
 func (x *ListSettingsRequest) Reset() {
 	*x = ListSettingsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[78]
+	mi := &file_api_kiloraft_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6409,7 +6502,7 @@ func (x *ListSettingsRequest) String() string {
 func (*ListSettingsRequest) ProtoMessage() {}
 
 func (x *ListSettingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[78]
+	mi := &file_api_kiloraft_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6422,7 +6515,7 @@ func (x *ListSettingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSettingsRequest.ProtoReflect.Descriptor instead.
 func (*ListSettingsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{78}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{79}
 }
 
 type ListSettingsResponse struct {
@@ -6434,7 +6527,7 @@ type ListSettingsResponse struct {
 
 func (x *ListSettingsResponse) Reset() {
 	*x = ListSettingsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[79]
+	mi := &file_api_kiloraft_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6446,7 +6539,7 @@ func (x *ListSettingsResponse) String() string {
 func (*ListSettingsResponse) ProtoMessage() {}
 
 func (x *ListSettingsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[79]
+	mi := &file_api_kiloraft_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6459,7 +6552,7 @@ func (x *ListSettingsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSettingsResponse.ProtoReflect.Descriptor instead.
 func (*ListSettingsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{79}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ListSettingsResponse) GetSettings() []*Setting {
@@ -6489,7 +6582,7 @@ type Setting struct {
 
 func (x *Setting) Reset() {
 	*x = Setting{}
-	mi := &file_api_kiloraft_proto_msgTypes[80]
+	mi := &file_api_kiloraft_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6501,7 +6594,7 @@ func (x *Setting) String() string {
 func (*Setting) ProtoMessage() {}
 
 func (x *Setting) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[80]
+	mi := &file_api_kiloraft_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6514,7 +6607,7 @@ func (x *Setting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Setting.ProtoReflect.Descriptor instead.
 func (*Setting) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{80}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Setting) GetName() string {
@@ -6597,7 +6690,7 @@ type SetSettingRequest struct {
 
 func (x *SetSettingRequest) Reset() {
 	*x = SetSettingRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[81]
+	mi := &file_api_kiloraft_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6609,7 +6702,7 @@ func (x *SetSettingRequest) String() string {
 func (*SetSettingRequest) ProtoMessage() {}
 
 func (x *SetSettingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[81]
+	mi := &file_api_kiloraft_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6622,7 +6715,7 @@ func (x *SetSettingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetSettingRequest.ProtoReflect.Descriptor instead.
 func (*SetSettingRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{81}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *SetSettingRequest) GetName() string {
@@ -6648,7 +6741,7 @@ type SetSettingResponse struct {
 
 func (x *SetSettingResponse) Reset() {
 	*x = SetSettingResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[82]
+	mi := &file_api_kiloraft_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6660,7 +6753,7 @@ func (x *SetSettingResponse) String() string {
 func (*SetSettingResponse) ProtoMessage() {}
 
 func (x *SetSettingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[82]
+	mi := &file_api_kiloraft_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6673,7 +6766,7 @@ func (x *SetSettingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetSettingResponse.ProtoReflect.Descriptor instead.
 func (*SetSettingResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{82}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *SetSettingResponse) GetSetting() *Setting {
@@ -6692,7 +6785,7 @@ type CheckShardRequest struct {
 
 func (x *CheckShardRequest) Reset() {
 	*x = CheckShardRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[83]
+	mi := &file_api_kiloraft_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6704,7 +6797,7 @@ func (x *CheckShardRequest) String() string {
 func (*CheckShardRequest) ProtoMessage() {}
 
 func (x *CheckShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[83]
+	mi := &file_api_kiloraft_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6717,7 +6810,7 @@ func (x *CheckShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckShardRequest.ProtoReflect.Descriptor instead.
 func (*CheckShardRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{83}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *CheckShardRequest) GetShard() uint64 {
@@ -6736,7 +6829,7 @@ type CheckShardResponse struct {
 
 func (x *CheckShardResponse) Reset() {
 	*x = CheckShardResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[84]
+	mi := &file_api_kiloraft_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6748,7 +6841,7 @@ func (x *CheckShardResponse) String() string {
 func (*CheckShardResponse) ProtoMessage() {}
 
 func (x *CheckShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[84]
+	mi := &file_api_kiloraft_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6761,7 +6854,7 @@ func (x *CheckShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckShardResponse.ProtoReflect.Descriptor instead.
 func (*CheckShardResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{84}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *CheckShardResponse) GetIndex() uint64 {
@@ -6785,7 +6878,7 @@ type UsageRequest struct {
 
 func (x *UsageRequest) Reset() {
 	*x = UsageRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[85]
+	mi := &file_api_kiloraft_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6797,7 +6890,7 @@ func (x *UsageRequest) String() string {
 func (*UsageRequest) ProtoMessage() {}
 
 func (x *UsageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[85]
+	mi := &file_api_kiloraft_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6810,7 +6903,7 @@ func (x *UsageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageRequest.ProtoReflect.Descriptor instead.
 func (*UsageRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{85}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *UsageRequest) GetPrefix() []byte {
@@ -6869,7 +6962,7 @@ type UsageResponse struct {
 
 func (x *UsageResponse) Reset() {
 	*x = UsageResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[86]
+	mi := &file_api_kiloraft_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6881,7 +6974,7 @@ func (x *UsageResponse) String() string {
 func (*UsageResponse) ProtoMessage() {}
 
 func (x *UsageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[86]
+	mi := &file_api_kiloraft_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6894,7 +6987,7 @@ func (x *UsageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageResponse.ProtoReflect.Descriptor instead.
 func (*UsageResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{86}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *UsageResponse) GetUsage() *PrefixUsage {
@@ -6944,7 +7037,7 @@ type PrefixUsage struct {
 
 func (x *PrefixUsage) Reset() {
 	*x = PrefixUsage{}
-	mi := &file_api_kiloraft_proto_msgTypes[87]
+	mi := &file_api_kiloraft_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6956,7 +7049,7 @@ func (x *PrefixUsage) String() string {
 func (*PrefixUsage) ProtoMessage() {}
 
 func (x *PrefixUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[87]
+	mi := &file_api_kiloraft_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6969,7 +7062,7 @@ func (x *PrefixUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrefixUsage.ProtoReflect.Descriptor instead.
 func (*PrefixUsage) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{87}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *PrefixUsage) GetPrefix() []byte {
@@ -7037,7 +7130,7 @@ type InspectKeyRequest struct {
 
 func (x *InspectKeyRequest) Reset() {
 	*x = InspectKeyRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[88]
+	mi := &file_api_kiloraft_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7049,7 +7142,7 @@ func (x *InspectKeyRequest) String() string {
 func (*InspectKeyRequest) ProtoMessage() {}
 
 func (x *InspectKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[88]
+	mi := &file_api_kiloraft_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7062,7 +7155,7 @@ func (x *InspectKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectKeyRequest.ProtoReflect.Descriptor instead.
 func (*InspectKeyRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{88}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *InspectKeyRequest) GetKey() []byte {
@@ -7091,7 +7184,7 @@ type InspectKeyResponse struct {
 
 func (x *InspectKeyResponse) Reset() {
 	*x = InspectKeyResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[89]
+	mi := &file_api_kiloraft_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7103,7 +7196,7 @@ func (x *InspectKeyResponse) String() string {
 func (*InspectKeyResponse) ProtoMessage() {}
 
 func (x *InspectKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[89]
+	mi := &file_api_kiloraft_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7116,7 +7209,7 @@ func (x *InspectKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectKeyResponse.ProtoReflect.Descriptor instead.
 func (*InspectKeyResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{89}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *InspectKeyResponse) GetNode() uint64 {
@@ -7209,7 +7302,7 @@ type KeyDecision struct {
 
 func (x *KeyDecision) Reset() {
 	*x = KeyDecision{}
-	mi := &file_api_kiloraft_proto_msgTypes[90]
+	mi := &file_api_kiloraft_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7221,7 +7314,7 @@ func (x *KeyDecision) String() string {
 func (*KeyDecision) ProtoMessage() {}
 
 func (x *KeyDecision) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[90]
+	mi := &file_api_kiloraft_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7234,7 +7327,7 @@ func (x *KeyDecision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyDecision.ProtoReflect.Descriptor instead.
 func (*KeyDecision) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{90}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *KeyDecision) GetAttempt() string {
@@ -7283,7 +7376,7 @@ type KeyVersion struct {
 
 func (x *KeyVersion) Reset() {
 	*x = KeyVersion{}
-	mi := &file_api_kiloraft_proto_msgTypes[91]
+	mi := &file_api_kiloraft_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7295,7 +7388,7 @@ func (x *KeyVersion) String() string {
 func (*KeyVersion) ProtoMessage() {}
 
 func (x *KeyVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[91]
+	mi := &file_api_kiloraft_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7308,7 +7401,7 @@ func (x *KeyVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyVersion.ProtoReflect.Descriptor instead.
 func (*KeyVersion) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{91}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *KeyVersion) GetRevision() uint64 {
@@ -7387,7 +7480,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[92]
+	mi := &file_api_kiloraft_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7399,7 +7492,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[92]
+	mi := &file_api_kiloraft_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7412,7 +7505,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{92}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *TransferLeaderRequest) GetShard() uint64 {
@@ -7447,7 +7540,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[93]
+	mi := &file_api_kiloraft_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7459,7 +7552,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[93]
+	mi := &file_api_kiloraft_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7472,7 +7565,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{93}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *TransferLeaderResponse) GetLeaderNode() uint64 {
@@ -7507,7 +7600,7 @@ type Forecast struct {
 
 func (x *Forecast) Reset() {
 	*x = Forecast{}
-	mi := &file_api_kiloraft_proto_msgTypes[94]
+	mi := &file_api_kiloraft_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7519,7 +7612,7 @@ func (x *Forecast) String() string {
 func (*Forecast) ProtoMessage() {}
 
 func (x *Forecast) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[94]
+	mi := &file_api_kiloraft_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7532,7 +7625,7 @@ func (x *Forecast) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Forecast.ProtoReflect.Descriptor instead.
 func (*Forecast) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{94}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Forecast) GetChanges() []*ForecastChange {
@@ -7562,7 +7655,7 @@ type ForecastChange struct {
 
 func (x *ForecastChange) Reset() {
 	*x = ForecastChange{}
-	mi := &file_api_kiloraft_proto_msgTypes[95]
+	mi := &file_api_kiloraft_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7574,7 +7667,7 @@ func (x *ForecastChange) String() string {
 func (*ForecastChange) ProtoMessage() {}
 
 func (x *ForecastChange) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[95]
+	mi := &file_api_kiloraft_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7587,7 +7680,7 @@ func (x *ForecastChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForecastChange.ProtoReflect.Descriptor instead.
 func (*ForecastChange) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{95}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *ForecastChange) GetKind() string {
@@ -7635,7 +7728,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[96]
+	mi := &file_api_kiloraft_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7647,7 +7740,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[96]
+	mi := &file_api_kiloraft_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7660,7 +7753,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{96}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *JoinRequest) GetAddress() string {
@@ -7692,7 +7785,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[97]
+	mi := &file_api_kiloraft_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7704,7 +7797,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[97]
+	mi := &file_api_kiloraft_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7717,7 +7810,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{97}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *JoinResponse) GetClusterId() []byte {
@@ -7795,7 +7888,7 @@ type NodeReportRequest struct {
 
 func (x *NodeReportRequest) Reset() {
 	*x = NodeReportRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[98]
+	mi := &file_api_kiloraft_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7807,7 +7900,7 @@ func (x *NodeReportRequest) String() string {
 func (*NodeReportRequest) ProtoMessage() {}
 
 func (x *NodeReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[98]
+	mi := &file_api_kiloraft_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7820,7 +7913,7 @@ func (x *NodeReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReportRequest.ProtoReflect.Descriptor instead.
 func (*NodeReportRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{98}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *NodeReportRequest) GetReplicas() bool {
@@ -7939,7 +8032,7 @@ type ShardFilter struct {
 
 func (x *ShardFilter) Reset() {
 	*x = ShardFilter{}
-	mi := &file_api_kiloraft_proto_msgTypes[99]
+	mi := &file_api_kiloraft_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7951,7 +8044,7 @@ func (x *ShardFilter) String() string {
 func (*ShardFilter) ProtoMessage() {}
 
 func (x *ShardFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[99]
+	mi := &file_api_kiloraft_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7964,7 +8057,7 @@ func (x *ShardFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardFilter.ProtoReflect.Descriptor instead.
 func (*ShardFilter) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{99}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *ShardFilter) GetNodes() []uint64 {
@@ -7993,7 +8086,7 @@ type Differences struct {
 
 func (x *Differences) Reset() {
 	*x = Differences{}
-	mi := &file_api_kiloraft_proto_msgTypes[100]
+	mi := &file_api_kiloraft_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8005,7 +8098,7 @@ func (x *Differences) String() string {
 func (*Differences) ProtoMessage() {}
 
 func (x *Differences) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[100]
+	mi := &file_api_kiloraft_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8018,7 +8111,7 @@ func (x *Differences) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Differences.ProtoReflect.Descriptor instead.
 func (*Differences) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{100}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *Differences) GetNode() uint64 {
@@ -8053,7 +8146,7 @@ type QuotaPoll struct {
 
 func (x *QuotaPoll) Reset() {
 	*x = QuotaPoll{}
-	mi := &file_api_kiloraft_proto_msgTypes[101]
+	mi := &file_api_kiloraft_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8065,7 +8158,7 @@ func (x *QuotaPoll) String() string {
 func (*QuotaPoll) ProtoMessage() {}
 
 func (x *QuotaPoll) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[101]
+	mi := &file_api_kiloraft_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8078,7 +8171,7 @@ func (x *QuotaPoll) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaPoll.ProtoReflect.Descriptor instead.
 func (*QuotaPoll) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{101}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *QuotaPoll) GetSegments() []*QuotaSegment {
@@ -8106,7 +8199,7 @@ type QuotaSegment struct {
 
 func (x *QuotaSegment) Reset() {
 	*x = QuotaSegment{}
-	mi := &file_api_kiloraft_proto_msgTypes[102]
+	mi := &file_api_kiloraft_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8118,7 +8211,7 @@ func (x *QuotaSegment) String() string {
 func (*QuotaSegment) ProtoMessage() {}
 
 func (x *QuotaSegment) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[102]
+	mi := &file_api_kiloraft_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8131,7 +8224,7 @@ func (x *QuotaSegment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaSegment.ProtoReflect.Descriptor instead.
 func (*QuotaSegment) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{102}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *QuotaSegment) GetStart() []byte {
@@ -8174,7 +8267,7 @@ type QuotaTally struct {
 
 func (x *QuotaTally) Reset() {
 	*x = QuotaTally{}
-	mi := &file_api_kiloraft_proto_msgTypes[103]
+	mi := &file_api_kiloraft_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8186,7 +8279,7 @@ func (x *QuotaTally) String() string {
 func (*QuotaTally) ProtoMessage() {}
 
 func (x *QuotaTally) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[103]
+	mi := &file_api_kiloraft_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8199,7 +8292,7 @@ func (x *QuotaTally) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaTally.ProtoReflect.Descriptor instead.
 func (*QuotaTally) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{103}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *QuotaTally) GetStart() []byte {
@@ -8294,7 +8387,7 @@ type NodeReportResponse struct {
 
 func (x *NodeReportResponse) Reset() {
 	*x = NodeReportResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[104]
+	mi := &file_api_kiloraft_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8306,7 +8399,7 @@ func (x *NodeReportResponse) String() string {
 func (*NodeReportResponse) ProtoMessage() {}
 
 func (x *NodeReportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[104]
+	mi := &file_api_kiloraft_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8319,7 +8412,7 @@ func (x *NodeReportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReportResponse.ProtoReflect.Descriptor instead.
 func (*NodeReportResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{104}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *NodeReportResponse) GetClusterId() []byte {
@@ -8430,7 +8523,7 @@ type PeerRoundTrip struct {
 
 func (x *PeerRoundTrip) Reset() {
 	*x = PeerRoundTrip{}
-	mi := &file_api_kiloraft_proto_msgTypes[105]
+	mi := &file_api_kiloraft_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8442,7 +8535,7 @@ func (x *PeerRoundTrip) String() string {
 func (*PeerRoundTrip) ProtoMessage() {}
 
 func (x *PeerRoundTrip) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[105]
+	mi := &file_api_kiloraft_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8455,7 +8548,7 @@ func (x *PeerRoundTrip) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerRoundTrip.ProtoReflect.Descriptor instead.
 func (*PeerRoundTrip) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{105}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *PeerRoundTrip) GetNode() uint64 {
@@ -8483,7 +8576,7 @@ type SlowPeer struct {
 
 func (x *SlowPeer) Reset() {
 	*x = SlowPeer{}
-	mi := &file_api_kiloraft_proto_msgTypes[106]
+	mi := &file_api_kiloraft_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8495,7 +8588,7 @@ func (x *SlowPeer) String() string {
 func (*SlowPeer) ProtoMessage() {}
 
 func (x *SlowPeer) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[106]
+	mi := &file_api_kiloraft_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8508,7 +8601,7 @@ func (x *SlowPeer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlowPeer.ProtoReflect.Descriptor instead.
 func (*SlowPeer) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{106}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *SlowPeer) GetNode() uint64 {
@@ -8555,7 +8648,7 @@ type PlacementReport struct {
 
 func (x *PlacementReport) Reset() {
 	*x = PlacementReport{}
-	mi := &file_api_kiloraft_proto_msgTypes[107]
+	mi := &file_api_kiloraft_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8567,7 +8660,7 @@ func (x *PlacementReport) String() string {
 func (*PlacementReport) ProtoMessage() {}
 
 func (x *PlacementReport) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[107]
+	mi := &file_api_kiloraft_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8580,7 +8673,7 @@ func (x *PlacementReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementReport.ProtoReflect.Descriptor instead.
 func (*PlacementReport) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{107}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *PlacementReport) GetTerm() uint64 {
@@ -8699,7 +8792,7 @@ type PlacementNode struct {
 
 func (x *PlacementNode) Reset() {
 	*x = PlacementNode{}
-	mi := &file_api_kiloraft_proto_msgTypes[108]
+	mi := &file_api_kiloraft_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8711,7 +8804,7 @@ func (x *PlacementNode) String() string {
 func (*PlacementNode) ProtoMessage() {}
 
 func (x *PlacementNode) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[108]
+	mi := &file_api_kiloraft_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8724,7 +8817,7 @@ func (x *PlacementNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementNode.ProtoReflect.Descriptor instead.
 func (*PlacementNode) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{108}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *PlacementNode) GetId() uint64 {
@@ -8807,7 +8900,7 @@ type PlacementNote struct {
 
 func (x *PlacementNote) Reset() {
 	*x = PlacementNote{}
-	mi := &file_api_kiloraft_proto_msgTypes[109]
+	mi := &file_api_kiloraft_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8819,7 +8912,7 @@ func (x *PlacementNote) String() string {
 func (*PlacementNote) ProtoMessage() {}
 
 func (x *PlacementNote) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[109]
+	mi := &file_api_kiloraft_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8832,7 +8925,7 @@ func (x *PlacementNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementNote.ProtoReflect.Descriptor instead.
 func (*PlacementNote) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{109}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *PlacementNote) GetId() uint64 {
@@ -8863,7 +8956,7 @@ type ChangeReplicasRequest struct {
 
 func (x *ChangeReplicasRequest) Reset() {
 	*x = ChangeReplicasRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[110]
+	mi := &file_api_kiloraft_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8875,7 +8968,7 @@ func (x *ChangeReplicasRequest) String() string {
 func (*ChangeReplicasRequest) ProtoMessage() {}
 
 func (x *ChangeReplicasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[110]
+	mi := &file_api_kiloraft_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8888,7 +8981,7 @@ func (x *ChangeReplicasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasRequest.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{110}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *ChangeReplicasRequest) GetShard() uint64 {
@@ -8930,7 +9023,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[111]
+	mi := &file_api_kiloraft_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8942,7 +9035,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[111]
+	mi := &file_api_kiloraft_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8955,7 +9048,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{111}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *DrainNodeRequest) GetNode() uint64 {
@@ -8990,7 +9083,7 @@ type DecommissionNodeRequest struct {
 
 func (x *DecommissionNodeRequest) Reset() {
 	*x = DecommissionNodeRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[112]
+	mi := &file_api_kiloraft_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9002,7 +9095,7 @@ func (x *DecommissionNodeRequest) String() string {
 func (*DecommissionNodeRequest) ProtoMessage() {}
 
 func (x *DecommissionNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[112]
+	mi := &file_api_kiloraft_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9015,7 +9108,7 @@ func (x *DecommissionNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecommissionNodeRequest.ProtoReflect.Descriptor instead.
 func (*DecommissionNodeRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{112}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *DecommissionNodeRequest) GetNode() uint64 {
@@ -9048,7 +9141,7 @@ type CancelOperationRequest struct {
 
 func (x *CancelOperationRequest) Reset() {
 	*x = CancelOperationRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[113]
+	mi := &file_api_kiloraft_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9060,7 +9153,7 @@ func (x *CancelOperationRequest) String() string {
 func (*CancelOperationRequest) ProtoMessage() {}
 
 func (x *CancelOperationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[113]
+	mi := &file_api_kiloraft_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9073,7 +9166,7 @@ func (x *CancelOperationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelOperationRequest.ProtoReflect.Descriptor instead.
 func (*CancelOperationRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{113}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *CancelOperationRequest) GetId() uint64 {
@@ -9093,7 +9186,7 @@ type OperationResponse struct {
 
 func (x *OperationResponse) Reset() {
 	*x = OperationResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[114]
+	mi := &file_api_kiloraft_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9105,7 +9198,7 @@ func (x *OperationResponse) String() string {
 func (*OperationResponse) ProtoMessage() {}
 
 func (x *OperationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[114]
+	mi := &file_api_kiloraft_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9118,7 +9211,7 @@ func (x *OperationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperationResponse.ProtoReflect.Descriptor instead.
 func (*OperationResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{114}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *OperationResponse) GetOperation() *Operation {
@@ -9144,7 +9237,7 @@ type ListOperationsRequest struct {
 
 func (x *ListOperationsRequest) Reset() {
 	*x = ListOperationsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[115]
+	mi := &file_api_kiloraft_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9156,7 +9249,7 @@ func (x *ListOperationsRequest) String() string {
 func (*ListOperationsRequest) ProtoMessage() {}
 
 func (x *ListOperationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[115]
+	mi := &file_api_kiloraft_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9169,7 +9262,7 @@ func (x *ListOperationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOperationsRequest.ProtoReflect.Descriptor instead.
 func (*ListOperationsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{115}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *ListOperationsRequest) GetId() uint64 {
@@ -9188,7 +9281,7 @@ type ListOperationsResponse struct {
 
 func (x *ListOperationsResponse) Reset() {
 	*x = ListOperationsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[116]
+	mi := &file_api_kiloraft_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9200,7 +9293,7 @@ func (x *ListOperationsResponse) String() string {
 func (*ListOperationsResponse) ProtoMessage() {}
 
 func (x *ListOperationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[116]
+	mi := &file_api_kiloraft_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9213,7 +9306,7 @@ func (x *ListOperationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOperationsResponse.ProtoReflect.Descriptor instead.
 func (*ListOperationsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{116}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *ListOperationsResponse) GetOperations() []*Operation {
@@ -9252,7 +9345,7 @@ type Operation struct {
 
 func (x *Operation) Reset() {
 	*x = Operation{}
-	mi := &file_api_kiloraft_proto_msgTypes[117]
+	mi := &file_api_kiloraft_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9264,7 +9357,7 @@ func (x *Operation) String() string {
 func (*Operation) ProtoMessage() {}
 
 func (x *Operation) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[117]
+	mi := &file_api_kiloraft_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9277,7 +9370,7 @@ func (x *Operation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Operation.ProtoReflect.Descriptor instead.
 func (*Operation) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{117}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *Operation) GetId() uint64 {
@@ -9418,7 +9511,7 @@ type ScatterShardsRequest struct {
 
 func (x *ScatterShardsRequest) Reset() {
 	*x = ScatterShardsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[118]
+	mi := &file_api_kiloraft_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9430,7 +9523,7 @@ func (x *ScatterShardsRequest) String() string {
 func (*ScatterShardsRequest) ProtoMessage() {}
 
 func (x *ScatterShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[118]
+	mi := &file_api_kiloraft_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9443,7 +9536,7 @@ func (x *ScatterShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScatterShardsRequest.ProtoReflect.Descriptor instead.
 func (*ScatterShardsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{118}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *ScatterShardsRequest) GetShard() uint64 {
@@ -9470,7 +9563,7 @@ type ScatterShardsResponse struct {
 
 func (x *ScatterShardsResponse) Reset() {
 	*x = ScatterShardsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[119]
+	mi := &file_api_kiloraft_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9482,7 +9575,7 @@ func (x *ScatterShardsResponse) String() string {
 func (*ScatterShardsResponse) ProtoMessage() {}
 
 func (x *ScatterShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[119]
+	mi := &file_api_kiloraft_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9495,7 +9588,7 @@ func (x *ScatterShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScatterShardsResponse.ProtoReflect.Descriptor instead.
 func (*ScatterShardsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{119}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *ScatterShardsResponse) GetOperations() []*Operation {
@@ -9522,7 +9615,7 @@ type ExplainPlacementRequest struct {
 
 func (x *ExplainPlacementRequest) Reset() {
 	*x = ExplainPlacementRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[120]
+	mi := &file_api_kiloraft_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9534,7 +9627,7 @@ func (x *ExplainPlacementRequest) String() string {
 func (*ExplainPlacementRequest) ProtoMessage() {}
 
 func (x *ExplainPlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[120]
+	mi := &file_api_kiloraft_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9547,7 +9640,7 @@ func (x *ExplainPlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainPlacementRequest.ProtoReflect.Descriptor instead.
 func (*ExplainPlacementRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{120}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *ExplainPlacementRequest) GetShard() uint64 {
@@ -9576,7 +9669,7 @@ type ExplainPlacementResponse struct {
 
 func (x *ExplainPlacementResponse) Reset() {
 	*x = ExplainPlacementResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[121]
+	mi := &file_api_kiloraft_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9588,7 +9681,7 @@ func (x *ExplainPlacementResponse) String() string {
 func (*ExplainPlacementResponse) ProtoMessage() {}
 
 func (x *ExplainPlacementResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[121]
+	mi := &file_api_kiloraft_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9601,7 +9694,7 @@ func (x *ExplainPlacementResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainPlacementResponse.ProtoReflect.Descriptor instead.
 func (*ExplainPlacementResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{121}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *ExplainPlacementResponse) GetLines() []string {
@@ -9649,7 +9742,7 @@ type Pin struct {
 
 func (x *Pin) Reset() {
 	*x = Pin{}
-	mi := &file_api_kiloraft_proto_msgTypes[122]
+	mi := &file_api_kiloraft_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9661,7 +9754,7 @@ func (x *Pin) String() string {
 func (*Pin) ProtoMessage() {}
 
 func (x *Pin) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[122]
+	mi := &file_api_kiloraft_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9674,7 +9767,7 @@ func (x *Pin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pin.ProtoReflect.Descriptor instead.
 func (*Pin) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{122}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *Pin) GetPrefix() []byte {
@@ -9730,7 +9823,7 @@ type PinTolerance struct {
 
 func (x *PinTolerance) Reset() {
 	*x = PinTolerance{}
-	mi := &file_api_kiloraft_proto_msgTypes[123]
+	mi := &file_api_kiloraft_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9742,7 +9835,7 @@ func (x *PinTolerance) String() string {
 func (*PinTolerance) ProtoMessage() {}
 
 func (x *PinTolerance) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[123]
+	mi := &file_api_kiloraft_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9755,7 +9848,7 @@ func (x *PinTolerance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinTolerance.ProtoReflect.Descriptor instead.
 func (*PinTolerance) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{123}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *PinTolerance) GetPin() *Pin {
@@ -9786,7 +9879,7 @@ type PinInfo struct {
 
 func (x *PinInfo) Reset() {
 	*x = PinInfo{}
-	mi := &file_api_kiloraft_proto_msgTypes[124]
+	mi := &file_api_kiloraft_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9798,7 +9891,7 @@ func (x *PinInfo) String() string {
 func (*PinInfo) ProtoMessage() {}
 
 func (x *PinInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[124]
+	mi := &file_api_kiloraft_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9811,7 +9904,7 @@ func (x *PinInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinInfo.ProtoReflect.Descriptor instead.
 func (*PinInfo) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{124}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *PinInfo) GetPin() *Pin {
@@ -9865,7 +9958,7 @@ type ListPinsRequest struct {
 
 func (x *ListPinsRequest) Reset() {
 	*x = ListPinsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[125]
+	mi := &file_api_kiloraft_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9877,7 +9970,7 @@ func (x *ListPinsRequest) String() string {
 func (*ListPinsRequest) ProtoMessage() {}
 
 func (x *ListPinsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[125]
+	mi := &file_api_kiloraft_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9890,7 +9983,7 @@ func (x *ListPinsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPinsRequest.ProtoReflect.Descriptor instead.
 func (*ListPinsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{125}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *ListPinsRequest) GetWithoutStatus() bool {
@@ -9909,7 +10002,7 @@ type ListPinsResponse struct {
 
 func (x *ListPinsResponse) Reset() {
 	*x = ListPinsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[126]
+	mi := &file_api_kiloraft_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9921,7 +10014,7 @@ func (x *ListPinsResponse) String() string {
 func (*ListPinsResponse) ProtoMessage() {}
 
 func (x *ListPinsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[126]
+	mi := &file_api_kiloraft_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9934,7 +10027,7 @@ func (x *ListPinsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPinsResponse.ProtoReflect.Descriptor instead.
 func (*ListPinsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{126}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *ListPinsResponse) GetPins() []*PinInfo {
@@ -9954,7 +10047,7 @@ type SetPinRequest struct {
 
 func (x *SetPinRequest) Reset() {
 	*x = SetPinRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[127]
+	mi := &file_api_kiloraft_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9966,7 +10059,7 @@ func (x *SetPinRequest) String() string {
 func (*SetPinRequest) ProtoMessage() {}
 
 func (x *SetPinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[127]
+	mi := &file_api_kiloraft_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9979,7 +10072,7 @@ func (x *SetPinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPinRequest.ProtoReflect.Descriptor instead.
 func (*SetPinRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{127}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *SetPinRequest) GetPin() *Pin {
@@ -10008,7 +10101,7 @@ type SetPinResponse struct {
 
 func (x *SetPinResponse) Reset() {
 	*x = SetPinResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[128]
+	mi := &file_api_kiloraft_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10020,7 +10113,7 @@ func (x *SetPinResponse) String() string {
 func (*SetPinResponse) ProtoMessage() {}
 
 func (x *SetPinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[128]
+	mi := &file_api_kiloraft_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10033,7 +10126,7 @@ func (x *SetPinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPinResponse.ProtoReflect.Descriptor instead.
 func (*SetPinResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{128}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *SetPinResponse) GetPrevious() *Pin {
@@ -10067,7 +10160,7 @@ type RemovePinRequest struct {
 
 func (x *RemovePinRequest) Reset() {
 	*x = RemovePinRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[129]
+	mi := &file_api_kiloraft_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10079,7 +10172,7 @@ func (x *RemovePinRequest) String() string {
 func (*RemovePinRequest) ProtoMessage() {}
 
 func (x *RemovePinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[129]
+	mi := &file_api_kiloraft_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10092,7 +10185,7 @@ func (x *RemovePinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePinRequest.ProtoReflect.Descriptor instead.
 func (*RemovePinRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{129}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *RemovePinRequest) GetPrefix() []byte {
@@ -10119,7 +10212,7 @@ type RemovePinResponse struct {
 
 func (x *RemovePinResponse) Reset() {
 	*x = RemovePinResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[130]
+	mi := &file_api_kiloraft_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10131,7 +10224,7 @@ func (x *RemovePinResponse) String() string {
 func (*RemovePinResponse) ProtoMessage() {}
 
 func (x *RemovePinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[130]
+	mi := &file_api_kiloraft_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10144,7 +10237,7 @@ func (x *RemovePinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePinResponse.ProtoReflect.Descriptor instead.
 func (*RemovePinResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{130}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *RemovePinResponse) GetRemoved() *Pin {
@@ -10171,7 +10264,7 @@ type ChangeMembershipRequest struct {
 
 func (x *ChangeMembershipRequest) Reset() {
 	*x = ChangeMembershipRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[131]
+	mi := &file_api_kiloraft_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10183,7 +10276,7 @@ func (x *ChangeMembershipRequest) String() string {
 func (*ChangeMembershipRequest) ProtoMessage() {}
 
 func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[131]
+	mi := &file_api_kiloraft_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10196,7 +10289,7 @@ func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{131}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *ChangeMembershipRequest) GetShard() uint64 {
@@ -10222,7 +10315,7 @@ type ChangeMembershipResponse struct {
 
 func (x *ChangeMembershipResponse) Reset() {
 	*x = ChangeMembershipResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[132]
+	mi := &file_api_kiloraft_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10234,7 +10327,7 @@ func (x *ChangeMembershipResponse) String() string {
 func (*ChangeMembershipResponse) ProtoMessage() {}
 
 func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[132]
+	mi := &file_api_kiloraft_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10247,7 +10340,7 @@ func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipResponse.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{132}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *ChangeMembershipResponse) GetDescriptor_() *Descriptor {
@@ -10270,7 +10363,7 @@ type SplitShardRequest struct {
 
 func (x *SplitShardRequest) Reset() {
 	*x = SplitShardRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[133]
+	mi := &file_api_kiloraft_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10282,7 +10375,7 @@ func (x *SplitShardRequest) String() string {
 func (*SplitShardRequest) ProtoMessage() {}
 
 func (x *SplitShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[133]
+	mi := &file_api_kiloraft_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10295,7 +10388,7 @@ func (x *SplitShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitShardRequest.ProtoReflect.Descriptor instead.
 func (*SplitShardRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{133}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *SplitShardRequest) GetShard() uint64 {
@@ -10335,7 +10428,7 @@ type SplitShardResponse struct {
 
 func (x *SplitShardResponse) Reset() {
 	*x = SplitShardResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[134]
+	mi := &file_api_kiloraft_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10347,7 +10440,7 @@ func (x *SplitShardResponse) String() string {
 func (*SplitShardResponse) ProtoMessage() {}
 
 func (x *SplitShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[134]
+	mi := &file_api_kiloraft_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10360,7 +10453,7 @@ func (x *SplitShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitShardResponse.ProtoReflect.Descriptor instead.
 func (*SplitShardResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{134}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *SplitShardResponse) GetSplits() []*ShardSplit {
@@ -10382,7 +10475,7 @@ type ShardSplit struct {
 
 func (x *ShardSplit) Reset() {
 	*x = ShardSplit{}
-	mi := &file_api_kiloraft_proto_msgTypes[135]
+	mi := &file_api_kiloraft_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10394,7 +10487,7 @@ func (x *ShardSplit) String() string {
 func (*ShardSplit) ProtoMessage() {}
 
 func (x *ShardSplit) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[135]
+	mi := &file_api_kiloraft_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10407,7 +10500,7 @@ func (x *ShardSplit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardSplit.ProtoReflect.Descriptor instead.
 func (*ShardSplit) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{135}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *ShardSplit) GetKey() []byte {
@@ -10444,7 +10537,7 @@ type PlanSplitRequest struct {
 
 func (x *PlanSplitRequest) Reset() {
 	*x = PlanSplitRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[136]
+	mi := &file_api_kiloraft_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10456,7 +10549,7 @@ func (x *PlanSplitRequest) String() string {
 func (*PlanSplitRequest) ProtoMessage() {}
 
 func (x *PlanSplitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[136]
+	mi := &file_api_kiloraft_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10469,7 +10562,7 @@ func (x *PlanSplitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanSplitRequest.ProtoReflect.Descriptor instead.
 func (*PlanSplitRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{136}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *PlanSplitRequest) GetPrefix() []byte {
@@ -10511,7 +10604,7 @@ type PlanSplitResponse struct {
 
 func (x *PlanSplitResponse) Reset() {
 	*x = PlanSplitResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[137]
+	mi := &file_api_kiloraft_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10523,7 +10616,7 @@ func (x *PlanSplitResponse) String() string {
 func (*PlanSplitResponse) ProtoMessage() {}
 
 func (x *PlanSplitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[137]
+	mi := &file_api_kiloraft_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10536,7 +10629,7 @@ func (x *PlanSplitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanSplitResponse.ProtoReflect.Descriptor instead.
 func (*PlanSplitResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{137}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *PlanSplitResponse) GetParts() []*SplitPart {
@@ -10571,7 +10664,7 @@ type SplitPart struct {
 
 func (x *SplitPart) Reset() {
 	*x = SplitPart{}
-	mi := &file_api_kiloraft_proto_msgTypes[138]
+	mi := &file_api_kiloraft_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10583,7 +10676,7 @@ func (x *SplitPart) String() string {
 func (*SplitPart) ProtoMessage() {}
 
 func (x *SplitPart) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[138]
+	mi := &file_api_kiloraft_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10596,7 +10689,7 @@ func (x *SplitPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitPart.ProtoReflect.Descriptor instead.
 func (*SplitPart) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{138}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *SplitPart) GetStart() []byte {
@@ -10631,7 +10724,7 @@ type PrefixRequest struct {
 
 func (x *PrefixRequest) Reset() {
 	*x = PrefixRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[139]
+	mi := &file_api_kiloraft_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10643,7 +10736,7 @@ func (x *PrefixRequest) String() string {
 func (*PrefixRequest) ProtoMessage() {}
 
 func (x *PrefixRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[139]
+	mi := &file_api_kiloraft_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10656,7 +10749,7 @@ func (x *PrefixRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrefixRequest.ProtoReflect.Descriptor instead.
 func (*PrefixRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{139}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *PrefixRequest) GetPrefix() []byte {
@@ -10685,7 +10778,7 @@ type MergePrefixResponse struct {
 
 func (x *MergePrefixResponse) Reset() {
 	*x = MergePrefixResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[140]
+	mi := &file_api_kiloraft_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10697,7 +10790,7 @@ func (x *MergePrefixResponse) String() string {
 func (*MergePrefixResponse) ProtoMessage() {}
 
 func (x *MergePrefixResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[140]
+	mi := &file_api_kiloraft_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10710,7 +10803,7 @@ func (x *MergePrefixResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergePrefixResponse.ProtoReflect.Descriptor instead.
 func (*MergePrefixResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{140}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *MergePrefixResponse) GetOperations() []*Operation {
@@ -10752,7 +10845,7 @@ type StayingBorder struct {
 
 func (x *StayingBorder) Reset() {
 	*x = StayingBorder{}
-	mi := &file_api_kiloraft_proto_msgTypes[141]
+	mi := &file_api_kiloraft_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10764,7 +10857,7 @@ func (x *StayingBorder) String() string {
 func (*StayingBorder) ProtoMessage() {}
 
 func (x *StayingBorder) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[141]
+	mi := &file_api_kiloraft_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10777,7 +10870,7 @@ func (x *StayingBorder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StayingBorder.ProtoReflect.Descriptor instead.
 func (*StayingBorder) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{141}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *StayingBorder) GetKey() []byte {
@@ -10811,7 +10904,7 @@ type MergeShardsRequest struct {
 
 func (x *MergeShardsRequest) Reset() {
 	*x = MergeShardsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[142]
+	mi := &file_api_kiloraft_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10823,7 +10916,7 @@ func (x *MergeShardsRequest) String() string {
 func (*MergeShardsRequest) ProtoMessage() {}
 
 func (x *MergeShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[142]
+	mi := &file_api_kiloraft_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10836,7 +10929,7 @@ func (x *MergeShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeShardsRequest.ProtoReflect.Descriptor instead.
 func (*MergeShardsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{142}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *MergeShardsRequest) GetKey() []byte {
@@ -10866,7 +10959,7 @@ type MergeShardsResponse struct {
 
 func (x *MergeShardsResponse) Reset() {
 	*x = MergeShardsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[143]
+	mi := &file_api_kiloraft_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10878,7 +10971,7 @@ func (x *MergeShardsResponse) String() string {
 func (*MergeShardsResponse) ProtoMessage() {}
 
 func (x *MergeShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[143]
+	mi := &file_api_kiloraft_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10891,7 +10984,7 @@ func (x *MergeShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeShardsResponse.ProtoReflect.Descriptor instead.
 func (*MergeShardsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{143}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *MergeShardsResponse) GetOperation() *Operation {
@@ -10940,7 +11033,7 @@ type UnsplitShardsRequest struct {
 
 func (x *UnsplitShardsRequest) Reset() {
 	*x = UnsplitShardsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[144]
+	mi := &file_api_kiloraft_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10952,7 +11045,7 @@ func (x *UnsplitShardsRequest) String() string {
 func (*UnsplitShardsRequest) ProtoMessage() {}
 
 func (x *UnsplitShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[144]
+	mi := &file_api_kiloraft_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10965,7 +11058,7 @@ func (x *UnsplitShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsplitShardsRequest.ProtoReflect.Descriptor instead.
 func (*UnsplitShardsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{144}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *UnsplitShardsRequest) GetKeys() [][]byte {
@@ -10998,7 +11091,7 @@ type UnsplitShardsResponse struct {
 
 func (x *UnsplitShardsResponse) Reset() {
 	*x = UnsplitShardsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[145]
+	mi := &file_api_kiloraft_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11010,7 +11103,7 @@ func (x *UnsplitShardsResponse) String() string {
 func (*UnsplitShardsResponse) ProtoMessage() {}
 
 func (x *UnsplitShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[145]
+	mi := &file_api_kiloraft_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11023,7 +11116,7 @@ func (x *UnsplitShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsplitShardsResponse.ProtoReflect.Descriptor instead.
 func (*UnsplitShardsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{145}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *UnsplitShardsResponse) GetBorders() []*Border {
@@ -11044,7 +11137,7 @@ type Border struct {
 
 func (x *Border) Reset() {
 	*x = Border{}
-	mi := &file_api_kiloraft_proto_msgTypes[146]
+	mi := &file_api_kiloraft_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11056,7 +11149,7 @@ func (x *Border) String() string {
 func (*Border) ProtoMessage() {}
 
 func (x *Border) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[146]
+	mi := &file_api_kiloraft_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11069,7 +11162,7 @@ func (x *Border) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Border.ProtoReflect.Descriptor instead.
 func (*Border) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{146}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *Border) GetKey() []byte {
@@ -11107,7 +11200,7 @@ type PeerSplitShardRequest struct {
 
 func (x *PeerSplitShardRequest) Reset() {
 	*x = PeerSplitShardRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[147]
+	mi := &file_api_kiloraft_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11119,7 +11212,7 @@ func (x *PeerSplitShardRequest) String() string {
 func (*PeerSplitShardRequest) ProtoMessage() {}
 
 func (x *PeerSplitShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[147]
+	mi := &file_api_kiloraft_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11132,7 +11225,7 @@ func (x *PeerSplitShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerSplitShardRequest.ProtoReflect.Descriptor instead.
 func (*PeerSplitShardRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{147}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *PeerSplitShardRequest) GetShard() uint64 {
@@ -11180,7 +11273,7 @@ type PeerSplitShardResponse struct {
 
 func (x *PeerSplitShardResponse) Reset() {
 	*x = PeerSplitShardResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[148]
+	mi := &file_api_kiloraft_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11192,7 +11285,7 @@ func (x *PeerSplitShardResponse) String() string {
 func (*PeerSplitShardResponse) ProtoMessage() {}
 
 func (x *PeerSplitShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[148]
+	mi := &file_api_kiloraft_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11205,7 +11298,7 @@ func (x *PeerSplitShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerSplitShardResponse.ProtoReflect.Descriptor instead.
 func (*PeerSplitShardResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{148}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *PeerSplitShardResponse) GetParent() *Descriptor {
@@ -11232,7 +11325,7 @@ type TransferShardRequest struct {
 
 func (x *TransferShardRequest) Reset() {
 	*x = TransferShardRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[149]
+	mi := &file_api_kiloraft_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11244,7 +11337,7 @@ func (x *TransferShardRequest) String() string {
 func (*TransferShardRequest) ProtoMessage() {}
 
 func (x *TransferShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[149]
+	mi := &file_api_kiloraft_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11257,7 +11350,7 @@ func (x *TransferShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferShardRequest.ProtoReflect.Descriptor instead.
 func (*TransferShardRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{149}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *TransferShardRequest) GetShard() uint64 {
@@ -11282,7 +11375,7 @@ type TransferShardResponse struct {
 
 func (x *TransferShardResponse) Reset() {
 	*x = TransferShardResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[150]
+	mi := &file_api_kiloraft_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11294,7 +11387,7 @@ func (x *TransferShardResponse) String() string {
 func (*TransferShardResponse) ProtoMessage() {}
 
 func (x *TransferShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[150]
+	mi := &file_api_kiloraft_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11307,7 +11400,7 @@ func (x *TransferShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferShardResponse.ProtoReflect.Descriptor instead.
 func (*TransferShardResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{150}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{151}
 }
 
 type ExportPolicyRequest struct {
@@ -11318,7 +11411,7 @@ type ExportPolicyRequest struct {
 
 func (x *ExportPolicyRequest) Reset() {
 	*x = ExportPolicyRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[151]
+	mi := &file_api_kiloraft_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11330,7 +11423,7 @@ func (x *ExportPolicyRequest) String() string {
 func (*ExportPolicyRequest) ProtoMessage() {}
 
 func (x *ExportPolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[151]
+	mi := &file_api_kiloraft_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11343,7 +11436,7 @@ func (x *ExportPolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportPolicyRequest.ProtoReflect.Descriptor instead.
 func (*ExportPolicyRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{151}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{152}
 }
 
 type ExportPolicyResponse struct {
@@ -11355,7 +11448,7 @@ type ExportPolicyResponse struct {
 
 func (x *ExportPolicyResponse) Reset() {
 	*x = ExportPolicyResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[152]
+	mi := &file_api_kiloraft_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11367,7 +11460,7 @@ func (x *ExportPolicyResponse) String() string {
 func (*ExportPolicyResponse) ProtoMessage() {}
 
 func (x *ExportPolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[152]
+	mi := &file_api_kiloraft_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11380,7 +11473,7 @@ func (x *ExportPolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportPolicyResponse.ProtoReflect.Descriptor instead.
 func (*ExportPolicyResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{152}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *ExportPolicyResponse) GetPolicy() []byte {
@@ -11400,7 +11493,7 @@ type ImportPolicyRequest struct {
 
 func (x *ImportPolicyRequest) Reset() {
 	*x = ImportPolicyRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[153]
+	mi := &file_api_kiloraft_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11412,7 +11505,7 @@ func (x *ImportPolicyRequest) String() string {
 func (*ImportPolicyRequest) ProtoMessage() {}
 
 func (x *ImportPolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[153]
+	mi := &file_api_kiloraft_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11425,7 +11518,7 @@ func (x *ImportPolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportPolicyRequest.ProtoReflect.Descriptor instead.
 func (*ImportPolicyRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{153}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *ImportPolicyRequest) GetRestoreId() uint64 {
@@ -11450,7 +11543,7 @@ type ImportPolicyResponse struct {
 
 func (x *ImportPolicyResponse) Reset() {
 	*x = ImportPolicyResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[154]
+	mi := &file_api_kiloraft_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11462,7 +11555,7 @@ func (x *ImportPolicyResponse) String() string {
 func (*ImportPolicyResponse) ProtoMessage() {}
 
 func (x *ImportPolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[154]
+	mi := &file_api_kiloraft_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11475,7 +11568,7 @@ func (x *ImportPolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportPolicyResponse.ProtoReflect.Descriptor instead.
 func (*ImportPolicyResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{154}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{155}
 }
 
 // GrantedLease is a lease as it was granted.
@@ -11490,7 +11583,7 @@ type GrantedLease struct {
 
 func (x *GrantedLease) Reset() {
 	*x = GrantedLease{}
-	mi := &file_api_kiloraft_proto_msgTypes[155]
+	mi := &file_api_kiloraft_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11502,7 +11595,7 @@ func (x *GrantedLease) String() string {
 func (*GrantedLease) ProtoMessage() {}
 
 func (x *GrantedLease) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[155]
+	mi := &file_api_kiloraft_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11515,7 +11608,7 @@ func (x *GrantedLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantedLease.ProtoReflect.Descriptor instead.
 func (*GrantedLease) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{155}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *GrantedLease) GetId() uint64 {
@@ -11549,7 +11642,7 @@ type ExportLeasesRequest struct {
 
 func (x *ExportLeasesRequest) Reset() {
 	*x = ExportLeasesRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[156]
+	mi := &file_api_kiloraft_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11561,7 +11654,7 @@ func (x *ExportLeasesRequest) String() string {
 func (*ExportLeasesRequest) ProtoMessage() {}
 
 func (x *ExportLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[156]
+	mi := &file_api_kiloraft_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11574,7 +11667,7 @@ func (x *ExportLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportLeasesRequest.ProtoReflect.Descriptor instead.
 func (*ExportLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{156}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *ExportLeasesRequest) GetFirstId() uint64 {
@@ -11601,7 +11694,7 @@ type ExportLeasesResponse struct {
 
 func (x *ExportLeasesResponse) Reset() {
 	*x = ExportLeasesResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[157]
+	mi := &file_api_kiloraft_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11613,7 +11706,7 @@ func (x *ExportLeasesResponse) String() string {
 func (*ExportLeasesResponse) ProtoMessage() {}
 
 func (x *ExportLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[157]
+	mi := &file_api_kiloraft_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11626,7 +11719,7 @@ func (x *ExportLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportLeasesResponse.ProtoReflect.Descriptor instead.
 func (*ExportLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{157}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *ExportLeasesResponse) GetLeases() []*GrantedLease {
@@ -11653,7 +11746,7 @@ type ImportLeasesRequest struct {
 
 func (x *ImportLeasesRequest) Reset() {
 	*x = ImportLeasesRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[158]
+	mi := &file_api_kiloraft_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11665,7 +11758,7 @@ func (x *ImportLeasesRequest) String() string {
 func (*ImportLeasesRequest) ProtoMessage() {}
 
 func (x *ImportLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[158]
+	mi := &file_api_kiloraft_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11678,7 +11771,7 @@ func (x *ImportLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportLeasesRequest.ProtoReflect.Descriptor instead.
 func (*ImportLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{158}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *ImportLeasesRequest) GetRestoreId() uint64 {
@@ -11703,7 +11796,7 @@ type ImportLeasesResponse struct {
 
 func (x *ImportLeasesResponse) Reset() {
 	*x = ImportLeasesResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[159]
+	mi := &file_api_kiloraft_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11715,7 +11808,7 @@ func (x *ImportLeasesResponse) String() string {
 func (*ImportLeasesResponse) ProtoMessage() {}
 
 func (x *ImportLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[159]
+	mi := &file_api_kiloraft_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11728,7 +11821,7 @@ func (x *ImportLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportLeasesResponse.ProtoReflect.Descriptor instead.
 func (*ImportLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{159}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{160}
 }
 
 // Backup is what the process that runs the continuous backup records in the cluster. Texts are cut to 1 KiB.
@@ -11753,7 +11846,7 @@ type Backup struct {
 
 func (x *Backup) Reset() {
 	*x = Backup{}
-	mi := &file_api_kiloraft_proto_msgTypes[160]
+	mi := &file_api_kiloraft_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11765,7 +11858,7 @@ func (x *Backup) String() string {
 func (*Backup) ProtoMessage() {}
 
 func (x *Backup) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[160]
+	mi := &file_api_kiloraft_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11778,7 +11871,7 @@ func (x *Backup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backup.ProtoReflect.Descriptor instead.
 func (*Backup) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{160}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *Backup) GetOwner() string {
@@ -11876,7 +11969,7 @@ type FullCopy struct {
 
 func (x *FullCopy) Reset() {
 	*x = FullCopy{}
-	mi := &file_api_kiloraft_proto_msgTypes[161]
+	mi := &file_api_kiloraft_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11888,7 +11981,7 @@ func (x *FullCopy) String() string {
 func (*FullCopy) ProtoMessage() {}
 
 func (x *FullCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[161]
+	mi := &file_api_kiloraft_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11901,7 +11994,7 @@ func (x *FullCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FullCopy.ProtoReflect.Descriptor instead.
 func (*FullCopy) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{161}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *FullCopy) GetBytesDone() uint64 {
@@ -11929,7 +12022,7 @@ type BackupVersion struct {
 
 func (x *BackupVersion) Reset() {
 	*x = BackupVersion{}
-	mi := &file_api_kiloraft_proto_msgTypes[162]
+	mi := &file_api_kiloraft_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11941,7 +12034,7 @@ func (x *BackupVersion) String() string {
 func (*BackupVersion) ProtoMessage() {}
 
 func (x *BackupVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[162]
+	mi := &file_api_kiloraft_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11954,7 +12047,7 @@ func (x *BackupVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupVersion.ProtoReflect.Descriptor instead.
 func (*BackupVersion) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{162}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *BackupVersion) GetCounter() uint64 {
@@ -11979,7 +12072,7 @@ type GetBackupRequest struct {
 
 func (x *GetBackupRequest) Reset() {
 	*x = GetBackupRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[163]
+	mi := &file_api_kiloraft_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11991,7 +12084,7 @@ func (x *GetBackupRequest) String() string {
 func (*GetBackupRequest) ProtoMessage() {}
 
 func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[163]
+	mi := &file_api_kiloraft_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12004,7 +12097,7 @@ func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupRequest.ProtoReflect.Descriptor instead.
 func (*GetBackupRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{163}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{164}
 }
 
 type GetBackupResponse struct {
@@ -12017,7 +12110,7 @@ type GetBackupResponse struct {
 
 func (x *GetBackupResponse) Reset() {
 	*x = GetBackupResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[164]
+	mi := &file_api_kiloraft_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12029,7 +12122,7 @@ func (x *GetBackupResponse) String() string {
 func (*GetBackupResponse) ProtoMessage() {}
 
 func (x *GetBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[164]
+	mi := &file_api_kiloraft_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12042,7 +12135,7 @@ func (x *GetBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupResponse.ProtoReflect.Descriptor instead.
 func (*GetBackupResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{164}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *GetBackupResponse) GetBackup() *Backup {
@@ -12069,7 +12162,7 @@ type UpdateBackupRequest struct {
 
 func (x *UpdateBackupRequest) Reset() {
 	*x = UpdateBackupRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[165]
+	mi := &file_api_kiloraft_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12081,7 +12174,7 @@ func (x *UpdateBackupRequest) String() string {
 func (*UpdateBackupRequest) ProtoMessage() {}
 
 func (x *UpdateBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[165]
+	mi := &file_api_kiloraft_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12094,7 +12187,7 @@ func (x *UpdateBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateBackupRequest.ProtoReflect.Descriptor instead.
 func (*UpdateBackupRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{165}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{166}
 }
 
 func (x *UpdateBackupRequest) GetExpected() *BackupVersion {
@@ -12122,7 +12215,7 @@ type UpdateBackupResponse struct {
 
 func (x *UpdateBackupResponse) Reset() {
 	*x = UpdateBackupResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[166]
+	mi := &file_api_kiloraft_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12134,7 +12227,7 @@ func (x *UpdateBackupResponse) String() string {
 func (*UpdateBackupResponse) ProtoMessage() {}
 
 func (x *UpdateBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[166]
+	mi := &file_api_kiloraft_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12147,7 +12240,7 @@ func (x *UpdateBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateBackupResponse.ProtoReflect.Descriptor instead.
 func (*UpdateBackupResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{166}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *UpdateBackupResponse) GetUpdated() bool {
@@ -12179,7 +12272,7 @@ type StopBackupRequest struct {
 
 func (x *StopBackupRequest) Reset() {
 	*x = StopBackupRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[167]
+	mi := &file_api_kiloraft_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12191,7 +12284,7 @@ func (x *StopBackupRequest) String() string {
 func (*StopBackupRequest) ProtoMessage() {}
 
 func (x *StopBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[167]
+	mi := &file_api_kiloraft_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12204,7 +12297,7 @@ func (x *StopBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopBackupRequest.ProtoReflect.Descriptor instead.
 func (*StopBackupRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{167}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{168}
 }
 
 type StopBackupResponse struct {
@@ -12216,7 +12309,7 @@ type StopBackupResponse struct {
 
 func (x *StopBackupResponse) Reset() {
 	*x = StopBackupResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[168]
+	mi := &file_api_kiloraft_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12228,7 +12321,7 @@ func (x *StopBackupResponse) String() string {
 func (*StopBackupResponse) ProtoMessage() {}
 
 func (x *StopBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[168]
+	mi := &file_api_kiloraft_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12241,7 +12334,7 @@ func (x *StopBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopBackupResponse.ProtoReflect.Descriptor instead.
 func (*StopBackupResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{168}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *StopBackupResponse) GetStopped() *Backup {
@@ -12269,7 +12362,7 @@ type Restore struct {
 
 func (x *Restore) Reset() {
 	*x = Restore{}
-	mi := &file_api_kiloraft_proto_msgTypes[169]
+	mi := &file_api_kiloraft_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12281,7 +12374,7 @@ func (x *Restore) String() string {
 func (*Restore) ProtoMessage() {}
 
 func (x *Restore) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[169]
+	mi := &file_api_kiloraft_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12294,7 +12387,7 @@ func (x *Restore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restore.ProtoReflect.Descriptor instead.
 func (*Restore) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{169}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *Restore) GetId() uint64 {
@@ -12375,7 +12468,7 @@ type RestoreProgress struct {
 
 func (x *RestoreProgress) Reset() {
 	*x = RestoreProgress{}
-	mi := &file_api_kiloraft_proto_msgTypes[170]
+	mi := &file_api_kiloraft_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12387,7 +12480,7 @@ func (x *RestoreProgress) String() string {
 func (*RestoreProgress) ProtoMessage() {}
 
 func (x *RestoreProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[170]
+	mi := &file_api_kiloraft_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12400,7 +12493,7 @@ func (x *RestoreProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreProgress.ProtoReflect.Descriptor instead.
 func (*RestoreProgress) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{170}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *RestoreProgress) GetStep() string {
@@ -12458,7 +12551,7 @@ type BeginRestoreRequest struct {
 
 func (x *BeginRestoreRequest) Reset() {
 	*x = BeginRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[171]
+	mi := &file_api_kiloraft_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12470,7 +12563,7 @@ func (x *BeginRestoreRequest) String() string {
 func (*BeginRestoreRequest) ProtoMessage() {}
 
 func (x *BeginRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[171]
+	mi := &file_api_kiloraft_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12483,7 +12576,7 @@ func (x *BeginRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginRestoreRequest.ProtoReflect.Descriptor instead.
 func (*BeginRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{171}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *BeginRestoreRequest) GetIdentity() string {
@@ -12531,7 +12624,7 @@ type BeginRestoreResponse struct {
 
 func (x *BeginRestoreResponse) Reset() {
 	*x = BeginRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[172]
+	mi := &file_api_kiloraft_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12543,7 +12636,7 @@ func (x *BeginRestoreResponse) String() string {
 func (*BeginRestoreResponse) ProtoMessage() {}
 
 func (x *BeginRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[172]
+	mi := &file_api_kiloraft_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12556,7 +12649,7 @@ func (x *BeginRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginRestoreResponse.ProtoReflect.Descriptor instead.
 func (*BeginRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{172}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *BeginRestoreResponse) GetRestore() *Restore {
@@ -12581,7 +12674,7 @@ type GetRestoreRequest struct {
 
 func (x *GetRestoreRequest) Reset() {
 	*x = GetRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[173]
+	mi := &file_api_kiloraft_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12593,7 +12686,7 @@ func (x *GetRestoreRequest) String() string {
 func (*GetRestoreRequest) ProtoMessage() {}
 
 func (x *GetRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[173]
+	mi := &file_api_kiloraft_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12606,7 +12699,7 @@ func (x *GetRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRestoreRequest.ProtoReflect.Descriptor instead.
 func (*GetRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{173}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{174}
 }
 
 type GetRestoreResponse struct {
@@ -12618,7 +12711,7 @@ type GetRestoreResponse struct {
 
 func (x *GetRestoreResponse) Reset() {
 	*x = GetRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[174]
+	mi := &file_api_kiloraft_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12630,7 +12723,7 @@ func (x *GetRestoreResponse) String() string {
 func (*GetRestoreResponse) ProtoMessage() {}
 
 func (x *GetRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[174]
+	mi := &file_api_kiloraft_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12643,7 +12736,7 @@ func (x *GetRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRestoreResponse.ProtoReflect.Descriptor instead.
 func (*GetRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{174}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{175}
 }
 
 func (x *GetRestoreResponse) GetRestore() *Restore {
@@ -12663,7 +12756,7 @@ type UpdateRestoreRequest struct {
 
 func (x *UpdateRestoreRequest) Reset() {
 	*x = UpdateRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[175]
+	mi := &file_api_kiloraft_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12675,7 +12768,7 @@ func (x *UpdateRestoreRequest) String() string {
 func (*UpdateRestoreRequest) ProtoMessage() {}
 
 func (x *UpdateRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[175]
+	mi := &file_api_kiloraft_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12688,7 +12781,7 @@ func (x *UpdateRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateRestoreRequest.ProtoReflect.Descriptor instead.
 func (*UpdateRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{175}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{176}
 }
 
 func (x *UpdateRestoreRequest) GetId() uint64 {
@@ -12714,7 +12807,7 @@ type UpdateRestoreResponse struct {
 
 func (x *UpdateRestoreResponse) Reset() {
 	*x = UpdateRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[176]
+	mi := &file_api_kiloraft_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12726,7 +12819,7 @@ func (x *UpdateRestoreResponse) String() string {
 func (*UpdateRestoreResponse) ProtoMessage() {}
 
 func (x *UpdateRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[176]
+	mi := &file_api_kiloraft_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12739,7 +12832,7 @@ func (x *UpdateRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateRestoreResponse.ProtoReflect.Descriptor instead.
 func (*UpdateRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{176}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{177}
 }
 
 func (x *UpdateRestoreResponse) GetRestore() *Restore {
@@ -12758,7 +12851,7 @@ type EndRestoreRequest struct {
 
 func (x *EndRestoreRequest) Reset() {
 	*x = EndRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[177]
+	mi := &file_api_kiloraft_proto_msgTypes[178]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12770,7 +12863,7 @@ func (x *EndRestoreRequest) String() string {
 func (*EndRestoreRequest) ProtoMessage() {}
 
 func (x *EndRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[177]
+	mi := &file_api_kiloraft_proto_msgTypes[178]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12783,7 +12876,7 @@ func (x *EndRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndRestoreRequest.ProtoReflect.Descriptor instead.
 func (*EndRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{177}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{178}
 }
 
 func (x *EndRestoreRequest) GetId() uint64 {
@@ -12801,7 +12894,7 @@ type EndRestoreResponse struct {
 
 func (x *EndRestoreResponse) Reset() {
 	*x = EndRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[178]
+	mi := &file_api_kiloraft_proto_msgTypes[179]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12813,7 +12906,7 @@ func (x *EndRestoreResponse) String() string {
 func (*EndRestoreResponse) ProtoMessage() {}
 
 func (x *EndRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[178]
+	mi := &file_api_kiloraft_proto_msgTypes[179]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12826,7 +12919,7 @@ func (x *EndRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndRestoreResponse.ProtoReflect.Descriptor instead.
 func (*EndRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{178}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{179}
 }
 
 // PrefixRestore is the record of a restore of a prefix into a live cluster. A cluster has at most 16. Texts are cut to 1 KiB.
@@ -12845,7 +12938,7 @@ type PrefixRestore struct {
 
 func (x *PrefixRestore) Reset() {
 	*x = PrefixRestore{}
-	mi := &file_api_kiloraft_proto_msgTypes[179]
+	mi := &file_api_kiloraft_proto_msgTypes[180]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12857,7 +12950,7 @@ func (x *PrefixRestore) String() string {
 func (*PrefixRestore) ProtoMessage() {}
 
 func (x *PrefixRestore) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[179]
+	mi := &file_api_kiloraft_proto_msgTypes[180]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12870,7 +12963,7 @@ func (x *PrefixRestore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrefixRestore.ProtoReflect.Descriptor instead.
 func (*PrefixRestore) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{179}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{180}
 }
 
 func (x *PrefixRestore) GetTarget() []byte {
@@ -12931,7 +13024,7 @@ type PutPrefixRestoreRequest struct {
 
 func (x *PutPrefixRestoreRequest) Reset() {
 	*x = PutPrefixRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[180]
+	mi := &file_api_kiloraft_proto_msgTypes[181]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12943,7 +13036,7 @@ func (x *PutPrefixRestoreRequest) String() string {
 func (*PutPrefixRestoreRequest) ProtoMessage() {}
 
 func (x *PutPrefixRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[180]
+	mi := &file_api_kiloraft_proto_msgTypes[181]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12956,7 +13049,7 @@ func (x *PutPrefixRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutPrefixRestoreRequest.ProtoReflect.Descriptor instead.
 func (*PutPrefixRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{180}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{181}
 }
 
 func (x *PutPrefixRestoreRequest) GetRestore() *PrefixRestore {
@@ -12974,7 +13067,7 @@ type PutPrefixRestoreResponse struct {
 
 func (x *PutPrefixRestoreResponse) Reset() {
 	*x = PutPrefixRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[181]
+	mi := &file_api_kiloraft_proto_msgTypes[182]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12986,7 +13079,7 @@ func (x *PutPrefixRestoreResponse) String() string {
 func (*PutPrefixRestoreResponse) ProtoMessage() {}
 
 func (x *PutPrefixRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[181]
+	mi := &file_api_kiloraft_proto_msgTypes[182]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12999,7 +13092,7 @@ func (x *PutPrefixRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutPrefixRestoreResponse.ProtoReflect.Descriptor instead.
 func (*PutPrefixRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{181}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{182}
 }
 
 type ListPrefixRestoresRequest struct {
@@ -13010,7 +13103,7 @@ type ListPrefixRestoresRequest struct {
 
 func (x *ListPrefixRestoresRequest) Reset() {
 	*x = ListPrefixRestoresRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[182]
+	mi := &file_api_kiloraft_proto_msgTypes[183]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13022,7 +13115,7 @@ func (x *ListPrefixRestoresRequest) String() string {
 func (*ListPrefixRestoresRequest) ProtoMessage() {}
 
 func (x *ListPrefixRestoresRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[182]
+	mi := &file_api_kiloraft_proto_msgTypes[183]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13035,7 +13128,7 @@ func (x *ListPrefixRestoresRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPrefixRestoresRequest.ProtoReflect.Descriptor instead.
 func (*ListPrefixRestoresRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{182}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{183}
 }
 
 type ListPrefixRestoresResponse struct {
@@ -13047,7 +13140,7 @@ type ListPrefixRestoresResponse struct {
 
 func (x *ListPrefixRestoresResponse) Reset() {
 	*x = ListPrefixRestoresResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[183]
+	mi := &file_api_kiloraft_proto_msgTypes[184]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13059,7 +13152,7 @@ func (x *ListPrefixRestoresResponse) String() string {
 func (*ListPrefixRestoresResponse) ProtoMessage() {}
 
 func (x *ListPrefixRestoresResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[183]
+	mi := &file_api_kiloraft_proto_msgTypes[184]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13072,7 +13165,7 @@ func (x *ListPrefixRestoresResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPrefixRestoresResponse.ProtoReflect.Descriptor instead.
 func (*ListPrefixRestoresResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{183}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{184}
 }
 
 func (x *ListPrefixRestoresResponse) GetRestores() []*PrefixRestore {
@@ -13093,7 +13186,7 @@ type RemovePrefixRestoreRequest struct {
 
 func (x *RemovePrefixRestoreRequest) Reset() {
 	*x = RemovePrefixRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[184]
+	mi := &file_api_kiloraft_proto_msgTypes[185]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13105,7 +13198,7 @@ func (x *RemovePrefixRestoreRequest) String() string {
 func (*RemovePrefixRestoreRequest) ProtoMessage() {}
 
 func (x *RemovePrefixRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[184]
+	mi := &file_api_kiloraft_proto_msgTypes[185]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13118,7 +13211,7 @@ func (x *RemovePrefixRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePrefixRestoreRequest.ProtoReflect.Descriptor instead.
 func (*RemovePrefixRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{184}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{185}
 }
 
 func (x *RemovePrefixRestoreRequest) GetTarget() []byte {
@@ -13151,7 +13244,7 @@ type RemovePrefixRestoreResponse struct {
 
 func (x *RemovePrefixRestoreResponse) Reset() {
 	*x = RemovePrefixRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[185]
+	mi := &file_api_kiloraft_proto_msgTypes[186]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13163,7 +13256,7 @@ func (x *RemovePrefixRestoreResponse) String() string {
 func (*RemovePrefixRestoreResponse) ProtoMessage() {}
 
 func (x *RemovePrefixRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[185]
+	mi := &file_api_kiloraft_proto_msgTypes[186]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13176,7 +13269,7 @@ func (x *RemovePrefixRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePrefixRestoreResponse.ProtoReflect.Descriptor instead.
 func (*RemovePrefixRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{185}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{186}
 }
 
 func (x *RemovePrefixRestoreResponse) GetRemoved() []*PrefixRestore {
@@ -13201,7 +13294,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_api_kiloraft_proto_msgTypes[186]
+	mi := &file_api_kiloraft_proto_msgTypes[187]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13213,7 +13306,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[186]
+	mi := &file_api_kiloraft_proto_msgTypes[187]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13226,7 +13319,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{186}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{187}
 }
 
 func (x *BackupStatus) GetBackup() *Backup {
@@ -13282,7 +13375,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_api_kiloraft_proto_msgTypes[187]
+	mi := &file_api_kiloraft_proto_msgTypes[188]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13294,7 +13387,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[187]
+	mi := &file_api_kiloraft_proto_msgTypes[188]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13307,7 +13400,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{187}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{188}
 }
 
 func (x *ErrorDetail) GetError() []byte {
@@ -13482,7 +13575,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x17AdvanceRevisionResponse\"\x12\n" +
 	"\x10ListNodesRequest\"@\n" +
 	"\x11ListNodesResponse\x12+\n" +
-	"\x05nodes\x18\x01 \x03(\v2\x15.kiloraft.v1.NodeInfoR\x05nodes\"\xcd\v\n" +
+	"\x05nodes\x18\x01 \x03(\v2\x15.kiloraft.v1.NodeInfoR\x05nodes\"\x95\f\n" +
 	"\bNodeInfo\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12!\n" +
@@ -13522,7 +13615,8 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\n" +
 	"slow_peers\x18> \x03(\v2\x15.kiloraft.v1.SlowPeerR\tslowPeers\x12\x12\n" +
 	"\x04name\x18? \x01(\tR\x04name\x12U\n" +
-	"\x15expiring_certificates\x18@ \x03(\v2 .kiloraft.v1.ExpiringCertificateR\x14expiringCertificates\x1a;\n" +
+	"\x15expiring_certificates\x18@ \x03(\v2 .kiloraft.v1.ExpiringCertificateR\x14expiringCertificates\x12F\n" +
+	"\x10expiring_clients\x18F \x03(\v2\x1b.kiloraft.v1.ExpiringClientR\x0fexpiringClients\x1a;\n" +
 	"\rCountersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\x1a9\n" +
@@ -13536,7 +13630,16 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\tetcd_port\x18\x04 \x01(\bR\betcdPort\x12\x1f\n" +
 	"\vexpiry_unix\x18\x05 \x01(\x03R\n" +
 	"expiryUnix\x12\x1a\n" +
-	"\bcritical\x18\x06 \x01(\bR\bcritical\"n\n" +
+	"\bcritical\x18\x06 \x01(\bR\bcritical\"\xc0\x01\n" +
+	"\x0eExpiringClient\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
+	"\tauthority\x18\x02 \x01(\bR\tauthority\x12\x1f\n" +
+	"\vshort_lived\x18\x03 \x01(\bR\n" +
+	"shortLived\x12\x1f\n" +
+	"\vexpiry_unix\x18\x04 \x01(\x03R\n" +
+	"expiryUnix\x12 \n" +
+	"\vconnections\x18\x05 \x01(\rR\vconnections\x12\x18\n" +
+	"\aaddress\x18\x06 \x01(\tR\aaddress\"n\n" +
 	"\x10RecurringRefusal\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x04R\x05count\x12\x18\n" +
@@ -14545,7 +14648,7 @@ func file_api_kiloraft_proto_rawDescGZIP() []byte {
 	return file_api_kiloraft_proto_rawDescData
 }
 
-var file_api_kiloraft_proto_msgTypes = make([]protoimpl.MessageInfo, 191)
+var file_api_kiloraft_proto_msgTypes = make([]protoimpl.MessageInfo, 192)
 var file_api_kiloraft_proto_goTypes = []any{
 	(*CaptureRequest)(nil),              // 0: kiloraft.v1.CaptureRequest
 	(*CaptureResponse)(nil),             // 1: kiloraft.v1.CaptureResponse
@@ -14577,167 +14680,168 @@ var file_api_kiloraft_proto_goTypes = []any{
 	(*ListNodesResponse)(nil),           // 27: kiloraft.v1.ListNodesResponse
 	(*NodeInfo)(nil),                    // 28: kiloraft.v1.NodeInfo
 	(*ExpiringCertificate)(nil),         // 29: kiloraft.v1.ExpiringCertificate
-	(*RecurringRefusal)(nil),            // 30: kiloraft.v1.RecurringRefusal
-	(*BrokenLink)(nil),                  // 31: kiloraft.v1.BrokenLink
-	(*RefusedStore)(nil),                // 32: kiloraft.v1.RefusedStore
-	(*Processors)(nil),                  // 33: kiloraft.v1.Processors
-	(*LargeKey)(nil),                    // 34: kiloraft.v1.LargeKey
-	(*ListShardsRequest)(nil),           // 35: kiloraft.v1.ListShardsRequest
-	(*ListShardsResponse)(nil),          // 36: kiloraft.v1.ListShardsResponse
-	(*ShardInfo)(nil),                   // 37: kiloraft.v1.ShardInfo
-	(*ReplicaInfo)(nil),                 // 38: kiloraft.v1.ReplicaInfo
-	(*Sweep)(nil),                       // 39: kiloraft.v1.Sweep
-	(*OldParts)(nil),                    // 40: kiloraft.v1.OldParts
-	(*HeldPart)(nil),                    // 41: kiloraft.v1.HeldPart
-	(*BlockedKeys)(nil),                 // 42: kiloraft.v1.BlockedKeys
-	(*HotKey)(nil),                      // 43: kiloraft.v1.HotKey
-	(*ReplicaCheck)(nil),                // 44: kiloraft.v1.ReplicaCheck
-	(*SnapshotSize)(nil),                // 45: kiloraft.v1.SnapshotSize
-	(*MemberProgress)(nil),              // 46: kiloraft.v1.MemberProgress
-	(*HistoryRequest)(nil),              // 47: kiloraft.v1.HistoryRequest
-	(*HistoryResponse)(nil),             // 48: kiloraft.v1.HistoryResponse
-	(*ClusterEvent)(nil),                // 49: kiloraft.v1.ClusterEvent
-	(*Timeline)(nil),                    // 50: kiloraft.v1.Timeline
-	(*HistoryNode)(nil),                 // 51: kiloraft.v1.HistoryNode
-	(*Series)(nil),                      // 52: kiloraft.v1.Series
-	(*CallersRequest)(nil),              // 53: kiloraft.v1.CallersRequest
-	(*CallersResponse)(nil),             // 54: kiloraft.v1.CallersResponse
-	(*CallerRow)(nil),                   // 55: kiloraft.v1.CallerRow
-	(*HeatMapRequest)(nil),              // 56: kiloraft.v1.HeatMapRequest
-	(*HeatMapResponse)(nil),             // 57: kiloraft.v1.HeatMapResponse
-	(*HeatRow)(nil),                     // 58: kiloraft.v1.HeatRow
-	(*HeatEvent)(nil),                   // 59: kiloraft.v1.HeatEvent
-	(*ShardEvent)(nil),                  // 60: kiloraft.v1.ShardEvent
-	(*NodeHistoryRequest)(nil),          // 61: kiloraft.v1.NodeHistoryRequest
-	(*NodeHistoryResponse)(nil),         // 62: kiloraft.v1.NodeHistoryResponse
-	(*NodeStep)(nil),                    // 63: kiloraft.v1.NodeStep
-	(*StepKeys)(nil),                    // 64: kiloraft.v1.StepKeys
-	(*Latencies)(nil),                   // 65: kiloraft.v1.Latencies
-	(*Limit)(nil),                       // 66: kiloraft.v1.Limit
-	(*LimitInfo)(nil),                   // 67: kiloraft.v1.LimitInfo
-	(*QuotaUse)(nil),                    // 68: kiloraft.v1.QuotaUse
-	(*ListLimitsRequest)(nil),           // 69: kiloraft.v1.ListLimitsRequest
-	(*ListLimitsResponse)(nil),          // 70: kiloraft.v1.ListLimitsResponse
-	(*RateUse)(nil),                     // 71: kiloraft.v1.RateUse
-	(*SetLimitRequest)(nil),             // 72: kiloraft.v1.SetLimitRequest
-	(*SetLimitResponse)(nil),            // 73: kiloraft.v1.SetLimitResponse
-	(*RemoveLimitRequest)(nil),          // 74: kiloraft.v1.RemoveLimitRequest
-	(*RemoveLimitResponse)(nil),         // 75: kiloraft.v1.RemoveLimitResponse
-	(*ImportLimitsRequest)(nil),         // 76: kiloraft.v1.ImportLimitsRequest
-	(*ImportLimitsResponse)(nil),        // 77: kiloraft.v1.ImportLimitsResponse
-	(*ListSettingsRequest)(nil),         // 78: kiloraft.v1.ListSettingsRequest
-	(*ListSettingsResponse)(nil),        // 79: kiloraft.v1.ListSettingsResponse
-	(*Setting)(nil),                     // 80: kiloraft.v1.Setting
-	(*SetSettingRequest)(nil),           // 81: kiloraft.v1.SetSettingRequest
-	(*SetSettingResponse)(nil),          // 82: kiloraft.v1.SetSettingResponse
-	(*CheckShardRequest)(nil),           // 83: kiloraft.v1.CheckShardRequest
-	(*CheckShardResponse)(nil),          // 84: kiloraft.v1.CheckShardResponse
-	(*UsageRequest)(nil),                // 85: kiloraft.v1.UsageRequest
-	(*UsageResponse)(nil),               // 86: kiloraft.v1.UsageResponse
-	(*PrefixUsage)(nil),                 // 87: kiloraft.v1.PrefixUsage
-	(*InspectKeyRequest)(nil),           // 88: kiloraft.v1.InspectKeyRequest
-	(*InspectKeyResponse)(nil),          // 89: kiloraft.v1.InspectKeyResponse
-	(*KeyDecision)(nil),                 // 90: kiloraft.v1.KeyDecision
-	(*KeyVersion)(nil),                  // 91: kiloraft.v1.KeyVersion
-	(*TransferLeaderRequest)(nil),       // 92: kiloraft.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),      // 93: kiloraft.v1.TransferLeaderResponse
-	(*Forecast)(nil),                    // 94: kiloraft.v1.Forecast
-	(*ForecastChange)(nil),              // 95: kiloraft.v1.ForecastChange
-	(*JoinRequest)(nil),                 // 96: kiloraft.v1.JoinRequest
-	(*JoinResponse)(nil),                // 97: kiloraft.v1.JoinResponse
-	(*NodeReportRequest)(nil),           // 98: kiloraft.v1.NodeReportRequest
-	(*ShardFilter)(nil),                 // 99: kiloraft.v1.ShardFilter
-	(*Differences)(nil),                 // 100: kiloraft.v1.Differences
-	(*QuotaPoll)(nil),                   // 101: kiloraft.v1.QuotaPoll
-	(*QuotaSegment)(nil),                // 102: kiloraft.v1.QuotaSegment
-	(*QuotaTally)(nil),                  // 103: kiloraft.v1.QuotaTally
-	(*NodeReportResponse)(nil),          // 104: kiloraft.v1.NodeReportResponse
-	(*PeerRoundTrip)(nil),               // 105: kiloraft.v1.PeerRoundTrip
-	(*SlowPeer)(nil),                    // 106: kiloraft.v1.SlowPeer
-	(*PlacementReport)(nil),             // 107: kiloraft.v1.PlacementReport
-	(*PlacementNode)(nil),               // 108: kiloraft.v1.PlacementNode
-	(*PlacementNote)(nil),               // 109: kiloraft.v1.PlacementNote
-	(*ChangeReplicasRequest)(nil),       // 110: kiloraft.v1.ChangeReplicasRequest
-	(*DrainNodeRequest)(nil),            // 111: kiloraft.v1.DrainNodeRequest
-	(*DecommissionNodeRequest)(nil),     // 112: kiloraft.v1.DecommissionNodeRequest
-	(*CancelOperationRequest)(nil),      // 113: kiloraft.v1.CancelOperationRequest
-	(*OperationResponse)(nil),           // 114: kiloraft.v1.OperationResponse
-	(*ListOperationsRequest)(nil),       // 115: kiloraft.v1.ListOperationsRequest
-	(*ListOperationsResponse)(nil),      // 116: kiloraft.v1.ListOperationsResponse
-	(*Operation)(nil),                   // 117: kiloraft.v1.Operation
-	(*ScatterShardsRequest)(nil),        // 118: kiloraft.v1.ScatterShardsRequest
-	(*ScatterShardsResponse)(nil),       // 119: kiloraft.v1.ScatterShardsResponse
-	(*ExplainPlacementRequest)(nil),     // 120: kiloraft.v1.ExplainPlacementRequest
-	(*ExplainPlacementResponse)(nil),    // 121: kiloraft.v1.ExplainPlacementResponse
-	(*Pin)(nil),                         // 122: kiloraft.v1.Pin
-	(*PinTolerance)(nil),                // 123: kiloraft.v1.PinTolerance
-	(*PinInfo)(nil),                     // 124: kiloraft.v1.PinInfo
-	(*ListPinsRequest)(nil),             // 125: kiloraft.v1.ListPinsRequest
-	(*ListPinsResponse)(nil),            // 126: kiloraft.v1.ListPinsResponse
-	(*SetPinRequest)(nil),               // 127: kiloraft.v1.SetPinRequest
-	(*SetPinResponse)(nil),              // 128: kiloraft.v1.SetPinResponse
-	(*RemovePinRequest)(nil),            // 129: kiloraft.v1.RemovePinRequest
-	(*RemovePinResponse)(nil),           // 130: kiloraft.v1.RemovePinResponse
-	(*ChangeMembershipRequest)(nil),     // 131: kiloraft.v1.ChangeMembershipRequest
-	(*ChangeMembershipResponse)(nil),    // 132: kiloraft.v1.ChangeMembershipResponse
-	(*SplitShardRequest)(nil),           // 133: kiloraft.v1.SplitShardRequest
-	(*SplitShardResponse)(nil),          // 134: kiloraft.v1.SplitShardResponse
-	(*ShardSplit)(nil),                  // 135: kiloraft.v1.ShardSplit
-	(*PlanSplitRequest)(nil),            // 136: kiloraft.v1.PlanSplitRequest
-	(*PlanSplitResponse)(nil),           // 137: kiloraft.v1.PlanSplitResponse
-	(*SplitPart)(nil),                   // 138: kiloraft.v1.SplitPart
-	(*PrefixRequest)(nil),               // 139: kiloraft.v1.PrefixRequest
-	(*MergePrefixResponse)(nil),         // 140: kiloraft.v1.MergePrefixResponse
-	(*StayingBorder)(nil),               // 141: kiloraft.v1.StayingBorder
-	(*MergeShardsRequest)(nil),          // 142: kiloraft.v1.MergeShardsRequest
-	(*MergeShardsResponse)(nil),         // 143: kiloraft.v1.MergeShardsResponse
-	(*UnsplitShardsRequest)(nil),        // 144: kiloraft.v1.UnsplitShardsRequest
-	(*UnsplitShardsResponse)(nil),       // 145: kiloraft.v1.UnsplitShardsResponse
-	(*Border)(nil),                      // 146: kiloraft.v1.Border
-	(*PeerSplitShardRequest)(nil),       // 147: kiloraft.v1.PeerSplitShardRequest
-	(*PeerSplitShardResponse)(nil),      // 148: kiloraft.v1.PeerSplitShardResponse
-	(*TransferShardRequest)(nil),        // 149: kiloraft.v1.TransferShardRequest
-	(*TransferShardResponse)(nil),       // 150: kiloraft.v1.TransferShardResponse
-	(*ExportPolicyRequest)(nil),         // 151: kiloraft.v1.ExportPolicyRequest
-	(*ExportPolicyResponse)(nil),        // 152: kiloraft.v1.ExportPolicyResponse
-	(*ImportPolicyRequest)(nil),         // 153: kiloraft.v1.ImportPolicyRequest
-	(*ImportPolicyResponse)(nil),        // 154: kiloraft.v1.ImportPolicyResponse
-	(*GrantedLease)(nil),                // 155: kiloraft.v1.GrantedLease
-	(*ExportLeasesRequest)(nil),         // 156: kiloraft.v1.ExportLeasesRequest
-	(*ExportLeasesResponse)(nil),        // 157: kiloraft.v1.ExportLeasesResponse
-	(*ImportLeasesRequest)(nil),         // 158: kiloraft.v1.ImportLeasesRequest
-	(*ImportLeasesResponse)(nil),        // 159: kiloraft.v1.ImportLeasesResponse
-	(*Backup)(nil),                      // 160: kiloraft.v1.Backup
-	(*FullCopy)(nil),                    // 161: kiloraft.v1.FullCopy
-	(*BackupVersion)(nil),               // 162: kiloraft.v1.BackupVersion
-	(*GetBackupRequest)(nil),            // 163: kiloraft.v1.GetBackupRequest
-	(*GetBackupResponse)(nil),           // 164: kiloraft.v1.GetBackupResponse
-	(*UpdateBackupRequest)(nil),         // 165: kiloraft.v1.UpdateBackupRequest
-	(*UpdateBackupResponse)(nil),        // 166: kiloraft.v1.UpdateBackupResponse
-	(*StopBackupRequest)(nil),           // 167: kiloraft.v1.StopBackupRequest
-	(*StopBackupResponse)(nil),          // 168: kiloraft.v1.StopBackupResponse
-	(*Restore)(nil),                     // 169: kiloraft.v1.Restore
-	(*RestoreProgress)(nil),             // 170: kiloraft.v1.RestoreProgress
-	(*BeginRestoreRequest)(nil),         // 171: kiloraft.v1.BeginRestoreRequest
-	(*BeginRestoreResponse)(nil),        // 172: kiloraft.v1.BeginRestoreResponse
-	(*GetRestoreRequest)(nil),           // 173: kiloraft.v1.GetRestoreRequest
-	(*GetRestoreResponse)(nil),          // 174: kiloraft.v1.GetRestoreResponse
-	(*UpdateRestoreRequest)(nil),        // 175: kiloraft.v1.UpdateRestoreRequest
-	(*UpdateRestoreResponse)(nil),       // 176: kiloraft.v1.UpdateRestoreResponse
-	(*EndRestoreRequest)(nil),           // 177: kiloraft.v1.EndRestoreRequest
-	(*EndRestoreResponse)(nil),          // 178: kiloraft.v1.EndRestoreResponse
-	(*PrefixRestore)(nil),               // 179: kiloraft.v1.PrefixRestore
-	(*PutPrefixRestoreRequest)(nil),     // 180: kiloraft.v1.PutPrefixRestoreRequest
-	(*PutPrefixRestoreResponse)(nil),    // 181: kiloraft.v1.PutPrefixRestoreResponse
-	(*ListPrefixRestoresRequest)(nil),   // 182: kiloraft.v1.ListPrefixRestoresRequest
-	(*ListPrefixRestoresResponse)(nil),  // 183: kiloraft.v1.ListPrefixRestoresResponse
-	(*RemovePrefixRestoreRequest)(nil),  // 184: kiloraft.v1.RemovePrefixRestoreRequest
-	(*RemovePrefixRestoreResponse)(nil), // 185: kiloraft.v1.RemovePrefixRestoreResponse
-	(*BackupStatus)(nil),                // 186: kiloraft.v1.BackupStatus
-	(*ErrorDetail)(nil),                 // 187: kiloraft.v1.ErrorDetail
-	nil,                                 // 188: kiloraft.v1.NodeInfo.CountersEntry
-	nil,                                 // 189: kiloraft.v1.NodeInfo.GaugesEntry
-	nil,                                 // 190: kiloraft.v1.NodeReportRequest.SnapshotLimitsEntry
+	(*ExpiringClient)(nil),              // 30: kiloraft.v1.ExpiringClient
+	(*RecurringRefusal)(nil),            // 31: kiloraft.v1.RecurringRefusal
+	(*BrokenLink)(nil),                  // 32: kiloraft.v1.BrokenLink
+	(*RefusedStore)(nil),                // 33: kiloraft.v1.RefusedStore
+	(*Processors)(nil),                  // 34: kiloraft.v1.Processors
+	(*LargeKey)(nil),                    // 35: kiloraft.v1.LargeKey
+	(*ListShardsRequest)(nil),           // 36: kiloraft.v1.ListShardsRequest
+	(*ListShardsResponse)(nil),          // 37: kiloraft.v1.ListShardsResponse
+	(*ShardInfo)(nil),                   // 38: kiloraft.v1.ShardInfo
+	(*ReplicaInfo)(nil),                 // 39: kiloraft.v1.ReplicaInfo
+	(*Sweep)(nil),                       // 40: kiloraft.v1.Sweep
+	(*OldParts)(nil),                    // 41: kiloraft.v1.OldParts
+	(*HeldPart)(nil),                    // 42: kiloraft.v1.HeldPart
+	(*BlockedKeys)(nil),                 // 43: kiloraft.v1.BlockedKeys
+	(*HotKey)(nil),                      // 44: kiloraft.v1.HotKey
+	(*ReplicaCheck)(nil),                // 45: kiloraft.v1.ReplicaCheck
+	(*SnapshotSize)(nil),                // 46: kiloraft.v1.SnapshotSize
+	(*MemberProgress)(nil),              // 47: kiloraft.v1.MemberProgress
+	(*HistoryRequest)(nil),              // 48: kiloraft.v1.HistoryRequest
+	(*HistoryResponse)(nil),             // 49: kiloraft.v1.HistoryResponse
+	(*ClusterEvent)(nil),                // 50: kiloraft.v1.ClusterEvent
+	(*Timeline)(nil),                    // 51: kiloraft.v1.Timeline
+	(*HistoryNode)(nil),                 // 52: kiloraft.v1.HistoryNode
+	(*Series)(nil),                      // 53: kiloraft.v1.Series
+	(*CallersRequest)(nil),              // 54: kiloraft.v1.CallersRequest
+	(*CallersResponse)(nil),             // 55: kiloraft.v1.CallersResponse
+	(*CallerRow)(nil),                   // 56: kiloraft.v1.CallerRow
+	(*HeatMapRequest)(nil),              // 57: kiloraft.v1.HeatMapRequest
+	(*HeatMapResponse)(nil),             // 58: kiloraft.v1.HeatMapResponse
+	(*HeatRow)(nil),                     // 59: kiloraft.v1.HeatRow
+	(*HeatEvent)(nil),                   // 60: kiloraft.v1.HeatEvent
+	(*ShardEvent)(nil),                  // 61: kiloraft.v1.ShardEvent
+	(*NodeHistoryRequest)(nil),          // 62: kiloraft.v1.NodeHistoryRequest
+	(*NodeHistoryResponse)(nil),         // 63: kiloraft.v1.NodeHistoryResponse
+	(*NodeStep)(nil),                    // 64: kiloraft.v1.NodeStep
+	(*StepKeys)(nil),                    // 65: kiloraft.v1.StepKeys
+	(*Latencies)(nil),                   // 66: kiloraft.v1.Latencies
+	(*Limit)(nil),                       // 67: kiloraft.v1.Limit
+	(*LimitInfo)(nil),                   // 68: kiloraft.v1.LimitInfo
+	(*QuotaUse)(nil),                    // 69: kiloraft.v1.QuotaUse
+	(*ListLimitsRequest)(nil),           // 70: kiloraft.v1.ListLimitsRequest
+	(*ListLimitsResponse)(nil),          // 71: kiloraft.v1.ListLimitsResponse
+	(*RateUse)(nil),                     // 72: kiloraft.v1.RateUse
+	(*SetLimitRequest)(nil),             // 73: kiloraft.v1.SetLimitRequest
+	(*SetLimitResponse)(nil),            // 74: kiloraft.v1.SetLimitResponse
+	(*RemoveLimitRequest)(nil),          // 75: kiloraft.v1.RemoveLimitRequest
+	(*RemoveLimitResponse)(nil),         // 76: kiloraft.v1.RemoveLimitResponse
+	(*ImportLimitsRequest)(nil),         // 77: kiloraft.v1.ImportLimitsRequest
+	(*ImportLimitsResponse)(nil),        // 78: kiloraft.v1.ImportLimitsResponse
+	(*ListSettingsRequest)(nil),         // 79: kiloraft.v1.ListSettingsRequest
+	(*ListSettingsResponse)(nil),        // 80: kiloraft.v1.ListSettingsResponse
+	(*Setting)(nil),                     // 81: kiloraft.v1.Setting
+	(*SetSettingRequest)(nil),           // 82: kiloraft.v1.SetSettingRequest
+	(*SetSettingResponse)(nil),          // 83: kiloraft.v1.SetSettingResponse
+	(*CheckShardRequest)(nil),           // 84: kiloraft.v1.CheckShardRequest
+	(*CheckShardResponse)(nil),          // 85: kiloraft.v1.CheckShardResponse
+	(*UsageRequest)(nil),                // 86: kiloraft.v1.UsageRequest
+	(*UsageResponse)(nil),               // 87: kiloraft.v1.UsageResponse
+	(*PrefixUsage)(nil),                 // 88: kiloraft.v1.PrefixUsage
+	(*InspectKeyRequest)(nil),           // 89: kiloraft.v1.InspectKeyRequest
+	(*InspectKeyResponse)(nil),          // 90: kiloraft.v1.InspectKeyResponse
+	(*KeyDecision)(nil),                 // 91: kiloraft.v1.KeyDecision
+	(*KeyVersion)(nil),                  // 92: kiloraft.v1.KeyVersion
+	(*TransferLeaderRequest)(nil),       // 93: kiloraft.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),      // 94: kiloraft.v1.TransferLeaderResponse
+	(*Forecast)(nil),                    // 95: kiloraft.v1.Forecast
+	(*ForecastChange)(nil),              // 96: kiloraft.v1.ForecastChange
+	(*JoinRequest)(nil),                 // 97: kiloraft.v1.JoinRequest
+	(*JoinResponse)(nil),                // 98: kiloraft.v1.JoinResponse
+	(*NodeReportRequest)(nil),           // 99: kiloraft.v1.NodeReportRequest
+	(*ShardFilter)(nil),                 // 100: kiloraft.v1.ShardFilter
+	(*Differences)(nil),                 // 101: kiloraft.v1.Differences
+	(*QuotaPoll)(nil),                   // 102: kiloraft.v1.QuotaPoll
+	(*QuotaSegment)(nil),                // 103: kiloraft.v1.QuotaSegment
+	(*QuotaTally)(nil),                  // 104: kiloraft.v1.QuotaTally
+	(*NodeReportResponse)(nil),          // 105: kiloraft.v1.NodeReportResponse
+	(*PeerRoundTrip)(nil),               // 106: kiloraft.v1.PeerRoundTrip
+	(*SlowPeer)(nil),                    // 107: kiloraft.v1.SlowPeer
+	(*PlacementReport)(nil),             // 108: kiloraft.v1.PlacementReport
+	(*PlacementNode)(nil),               // 109: kiloraft.v1.PlacementNode
+	(*PlacementNote)(nil),               // 110: kiloraft.v1.PlacementNote
+	(*ChangeReplicasRequest)(nil),       // 111: kiloraft.v1.ChangeReplicasRequest
+	(*DrainNodeRequest)(nil),            // 112: kiloraft.v1.DrainNodeRequest
+	(*DecommissionNodeRequest)(nil),     // 113: kiloraft.v1.DecommissionNodeRequest
+	(*CancelOperationRequest)(nil),      // 114: kiloraft.v1.CancelOperationRequest
+	(*OperationResponse)(nil),           // 115: kiloraft.v1.OperationResponse
+	(*ListOperationsRequest)(nil),       // 116: kiloraft.v1.ListOperationsRequest
+	(*ListOperationsResponse)(nil),      // 117: kiloraft.v1.ListOperationsResponse
+	(*Operation)(nil),                   // 118: kiloraft.v1.Operation
+	(*ScatterShardsRequest)(nil),        // 119: kiloraft.v1.ScatterShardsRequest
+	(*ScatterShardsResponse)(nil),       // 120: kiloraft.v1.ScatterShardsResponse
+	(*ExplainPlacementRequest)(nil),     // 121: kiloraft.v1.ExplainPlacementRequest
+	(*ExplainPlacementResponse)(nil),    // 122: kiloraft.v1.ExplainPlacementResponse
+	(*Pin)(nil),                         // 123: kiloraft.v1.Pin
+	(*PinTolerance)(nil),                // 124: kiloraft.v1.PinTolerance
+	(*PinInfo)(nil),                     // 125: kiloraft.v1.PinInfo
+	(*ListPinsRequest)(nil),             // 126: kiloraft.v1.ListPinsRequest
+	(*ListPinsResponse)(nil),            // 127: kiloraft.v1.ListPinsResponse
+	(*SetPinRequest)(nil),               // 128: kiloraft.v1.SetPinRequest
+	(*SetPinResponse)(nil),              // 129: kiloraft.v1.SetPinResponse
+	(*RemovePinRequest)(nil),            // 130: kiloraft.v1.RemovePinRequest
+	(*RemovePinResponse)(nil),           // 131: kiloraft.v1.RemovePinResponse
+	(*ChangeMembershipRequest)(nil),     // 132: kiloraft.v1.ChangeMembershipRequest
+	(*ChangeMembershipResponse)(nil),    // 133: kiloraft.v1.ChangeMembershipResponse
+	(*SplitShardRequest)(nil),           // 134: kiloraft.v1.SplitShardRequest
+	(*SplitShardResponse)(nil),          // 135: kiloraft.v1.SplitShardResponse
+	(*ShardSplit)(nil),                  // 136: kiloraft.v1.ShardSplit
+	(*PlanSplitRequest)(nil),            // 137: kiloraft.v1.PlanSplitRequest
+	(*PlanSplitResponse)(nil),           // 138: kiloraft.v1.PlanSplitResponse
+	(*SplitPart)(nil),                   // 139: kiloraft.v1.SplitPart
+	(*PrefixRequest)(nil),               // 140: kiloraft.v1.PrefixRequest
+	(*MergePrefixResponse)(nil),         // 141: kiloraft.v1.MergePrefixResponse
+	(*StayingBorder)(nil),               // 142: kiloraft.v1.StayingBorder
+	(*MergeShardsRequest)(nil),          // 143: kiloraft.v1.MergeShardsRequest
+	(*MergeShardsResponse)(nil),         // 144: kiloraft.v1.MergeShardsResponse
+	(*UnsplitShardsRequest)(nil),        // 145: kiloraft.v1.UnsplitShardsRequest
+	(*UnsplitShardsResponse)(nil),       // 146: kiloraft.v1.UnsplitShardsResponse
+	(*Border)(nil),                      // 147: kiloraft.v1.Border
+	(*PeerSplitShardRequest)(nil),       // 148: kiloraft.v1.PeerSplitShardRequest
+	(*PeerSplitShardResponse)(nil),      // 149: kiloraft.v1.PeerSplitShardResponse
+	(*TransferShardRequest)(nil),        // 150: kiloraft.v1.TransferShardRequest
+	(*TransferShardResponse)(nil),       // 151: kiloraft.v1.TransferShardResponse
+	(*ExportPolicyRequest)(nil),         // 152: kiloraft.v1.ExportPolicyRequest
+	(*ExportPolicyResponse)(nil),        // 153: kiloraft.v1.ExportPolicyResponse
+	(*ImportPolicyRequest)(nil),         // 154: kiloraft.v1.ImportPolicyRequest
+	(*ImportPolicyResponse)(nil),        // 155: kiloraft.v1.ImportPolicyResponse
+	(*GrantedLease)(nil),                // 156: kiloraft.v1.GrantedLease
+	(*ExportLeasesRequest)(nil),         // 157: kiloraft.v1.ExportLeasesRequest
+	(*ExportLeasesResponse)(nil),        // 158: kiloraft.v1.ExportLeasesResponse
+	(*ImportLeasesRequest)(nil),         // 159: kiloraft.v1.ImportLeasesRequest
+	(*ImportLeasesResponse)(nil),        // 160: kiloraft.v1.ImportLeasesResponse
+	(*Backup)(nil),                      // 161: kiloraft.v1.Backup
+	(*FullCopy)(nil),                    // 162: kiloraft.v1.FullCopy
+	(*BackupVersion)(nil),               // 163: kiloraft.v1.BackupVersion
+	(*GetBackupRequest)(nil),            // 164: kiloraft.v1.GetBackupRequest
+	(*GetBackupResponse)(nil),           // 165: kiloraft.v1.GetBackupResponse
+	(*UpdateBackupRequest)(nil),         // 166: kiloraft.v1.UpdateBackupRequest
+	(*UpdateBackupResponse)(nil),        // 167: kiloraft.v1.UpdateBackupResponse
+	(*StopBackupRequest)(nil),           // 168: kiloraft.v1.StopBackupRequest
+	(*StopBackupResponse)(nil),          // 169: kiloraft.v1.StopBackupResponse
+	(*Restore)(nil),                     // 170: kiloraft.v1.Restore
+	(*RestoreProgress)(nil),             // 171: kiloraft.v1.RestoreProgress
+	(*BeginRestoreRequest)(nil),         // 172: kiloraft.v1.BeginRestoreRequest
+	(*BeginRestoreResponse)(nil),        // 173: kiloraft.v1.BeginRestoreResponse
+	(*GetRestoreRequest)(nil),           // 174: kiloraft.v1.GetRestoreRequest
+	(*GetRestoreResponse)(nil),          // 175: kiloraft.v1.GetRestoreResponse
+	(*UpdateRestoreRequest)(nil),        // 176: kiloraft.v1.UpdateRestoreRequest
+	(*UpdateRestoreResponse)(nil),       // 177: kiloraft.v1.UpdateRestoreResponse
+	(*EndRestoreRequest)(nil),           // 178: kiloraft.v1.EndRestoreRequest
+	(*EndRestoreResponse)(nil),          // 179: kiloraft.v1.EndRestoreResponse
+	(*PrefixRestore)(nil),               // 180: kiloraft.v1.PrefixRestore
+	(*PutPrefixRestoreRequest)(nil),     // 181: kiloraft.v1.PutPrefixRestoreRequest
+	(*PutPrefixRestoreResponse)(nil),    // 182: kiloraft.v1.PutPrefixRestoreResponse
+	(*ListPrefixRestoresRequest)(nil),   // 183: kiloraft.v1.ListPrefixRestoresRequest
+	(*ListPrefixRestoresResponse)(nil),  // 184: kiloraft.v1.ListPrefixRestoresResponse
+	(*RemovePrefixRestoreRequest)(nil),  // 185: kiloraft.v1.RemovePrefixRestoreRequest
+	(*RemovePrefixRestoreResponse)(nil), // 186: kiloraft.v1.RemovePrefixRestoreResponse
+	(*BackupStatus)(nil),                // 187: kiloraft.v1.BackupStatus
+	(*ErrorDetail)(nil),                 // 188: kiloraft.v1.ErrorDetail
+	nil,                                 // 189: kiloraft.v1.NodeInfo.CountersEntry
+	nil,                                 // 190: kiloraft.v1.NodeInfo.GaugesEntry
+	nil,                                 // 191: kiloraft.v1.NodeReportRequest.SnapshotLimitsEntry
 }
 var file_api_kiloraft_proto_depIdxs = []int32{
 	7,   // 0: kiloraft.v1.InfoRequest.member_call:type_name -> kiloraft.v1.MemberCall
@@ -14750,271 +14854,272 @@ var file_api_kiloraft_proto_depIdxs = []int32{
 	18,  // 7: kiloraft.v1.Descriptor.merge:type_name -> kiloraft.v1.Merge
 	16,  // 8: kiloraft.v1.Merge.right_epoch:type_name -> kiloraft.v1.Epoch
 	28,  // 9: kiloraft.v1.StatusResponse.node_infos:type_name -> kiloraft.v1.NodeInfo
-	37,  // 10: kiloraft.v1.StatusResponse.shard_infos:type_name -> kiloraft.v1.ShardInfo
-	186, // 11: kiloraft.v1.StatusResponse.backup:type_name -> kiloraft.v1.BackupStatus
-	67,  // 12: kiloraft.v1.StatusResponse.limits:type_name -> kiloraft.v1.LimitInfo
+	38,  // 10: kiloraft.v1.StatusResponse.shard_infos:type_name -> kiloraft.v1.ShardInfo
+	187, // 11: kiloraft.v1.StatusResponse.backup:type_name -> kiloraft.v1.BackupStatus
+	68,  // 12: kiloraft.v1.StatusResponse.limits:type_name -> kiloraft.v1.LimitInfo
 	23,  // 13: kiloraft.v1.StatusResponse.may_fail:type_name -> kiloraft.v1.FaultTolerance
 	22,  // 14: kiloraft.v1.StatusResponse.standby:type_name -> kiloraft.v1.StandbyStatus
-	123, // 15: kiloraft.v1.StatusResponse.pin_tolerances:type_name -> kiloraft.v1.PinTolerance
+	124, // 15: kiloraft.v1.StatusResponse.pin_tolerances:type_name -> kiloraft.v1.PinTolerance
 	28,  // 16: kiloraft.v1.ListNodesResponse.nodes:type_name -> kiloraft.v1.NodeInfo
-	188, // 17: kiloraft.v1.NodeInfo.counters:type_name -> kiloraft.v1.NodeInfo.CountersEntry
-	189, // 18: kiloraft.v1.NodeInfo.gauges:type_name -> kiloraft.v1.NodeInfo.GaugesEntry
-	34,  // 19: kiloraft.v1.NodeInfo.large_keys:type_name -> kiloraft.v1.LargeKey
-	33,  // 20: kiloraft.v1.NodeInfo.processors:type_name -> kiloraft.v1.Processors
+	189, // 17: kiloraft.v1.NodeInfo.counters:type_name -> kiloraft.v1.NodeInfo.CountersEntry
+	190, // 18: kiloraft.v1.NodeInfo.gauges:type_name -> kiloraft.v1.NodeInfo.GaugesEntry
+	35,  // 19: kiloraft.v1.NodeInfo.large_keys:type_name -> kiloraft.v1.LargeKey
+	34,  // 20: kiloraft.v1.NodeInfo.processors:type_name -> kiloraft.v1.Processors
 	9,   // 21: kiloraft.v1.NodeInfo.cluster_versions:type_name -> kiloraft.v1.ClusterVersions
-	32,  // 22: kiloraft.v1.NodeInfo.refused_stores:type_name -> kiloraft.v1.RefusedStore
-	31,  // 23: kiloraft.v1.NodeInfo.broken_links:type_name -> kiloraft.v1.BrokenLink
-	30,  // 24: kiloraft.v1.NodeInfo.recurring_refusals:type_name -> kiloraft.v1.RecurringRefusal
-	105, // 25: kiloraft.v1.NodeInfo.round_trips:type_name -> kiloraft.v1.PeerRoundTrip
-	106, // 26: kiloraft.v1.NodeInfo.slow_peers:type_name -> kiloraft.v1.SlowPeer
+	33,  // 22: kiloraft.v1.NodeInfo.refused_stores:type_name -> kiloraft.v1.RefusedStore
+	32,  // 23: kiloraft.v1.NodeInfo.broken_links:type_name -> kiloraft.v1.BrokenLink
+	31,  // 24: kiloraft.v1.NodeInfo.recurring_refusals:type_name -> kiloraft.v1.RecurringRefusal
+	106, // 25: kiloraft.v1.NodeInfo.round_trips:type_name -> kiloraft.v1.PeerRoundTrip
+	107, // 26: kiloraft.v1.NodeInfo.slow_peers:type_name -> kiloraft.v1.SlowPeer
 	29,  // 27: kiloraft.v1.NodeInfo.expiring_certificates:type_name -> kiloraft.v1.ExpiringCertificate
-	37,  // 28: kiloraft.v1.ListShardsResponse.shards:type_name -> kiloraft.v1.ShardInfo
-	17,  // 29: kiloraft.v1.ShardInfo.descriptor:type_name -> kiloraft.v1.Descriptor
-	38,  // 30: kiloraft.v1.ShardInfo.replicas:type_name -> kiloraft.v1.ReplicaInfo
-	17,  // 31: kiloraft.v1.ReplicaInfo.descriptor:type_name -> kiloraft.v1.Descriptor
-	46,  // 32: kiloraft.v1.ReplicaInfo.progress:type_name -> kiloraft.v1.MemberProgress
-	44,  // 33: kiloraft.v1.ReplicaInfo.check:type_name -> kiloraft.v1.ReplicaCheck
-	45,  // 34: kiloraft.v1.ReplicaInfo.snapshot_size:type_name -> kiloraft.v1.SnapshotSize
-	43,  // 35: kiloraft.v1.ReplicaInfo.hot_keys:type_name -> kiloraft.v1.HotKey
-	40,  // 36: kiloraft.v1.ReplicaInfo.old_parts:type_name -> kiloraft.v1.OldParts
-	39,  // 37: kiloraft.v1.ReplicaInfo.sweeps:type_name -> kiloraft.v1.Sweep
-	41,  // 38: kiloraft.v1.OldParts.oldest:type_name -> kiloraft.v1.HeldPart
-	42,  // 39: kiloraft.v1.OldParts.keys:type_name -> kiloraft.v1.BlockedKeys
-	50,  // 40: kiloraft.v1.HistoryResponse.timeline:type_name -> kiloraft.v1.Timeline
-	52,  // 41: kiloraft.v1.HistoryResponse.cluster:type_name -> kiloraft.v1.Series
-	49,  // 42: kiloraft.v1.HistoryResponse.events:type_name -> kiloraft.v1.ClusterEvent
-	60,  // 43: kiloraft.v1.ClusterEvent.shard_event:type_name -> kiloraft.v1.ShardEvent
-	51,  // 44: kiloraft.v1.Timeline.nodes:type_name -> kiloraft.v1.HistoryNode
-	52,  // 45: kiloraft.v1.HistoryNode.series:type_name -> kiloraft.v1.Series
-	55,  // 46: kiloraft.v1.CallersResponse.callers:type_name -> kiloraft.v1.CallerRow
-	50,  // 47: kiloraft.v1.HeatMapResponse.timeline:type_name -> kiloraft.v1.Timeline
-	58,  // 48: kiloraft.v1.HeatMapResponse.rows:type_name -> kiloraft.v1.HeatRow
-	59,  // 49: kiloraft.v1.HeatMapResponse.events:type_name -> kiloraft.v1.HeatEvent
-	60,  // 50: kiloraft.v1.HeatEvent.event:type_name -> kiloraft.v1.ShardEvent
-	53,  // 51: kiloraft.v1.NodeHistoryRequest.callers:type_name -> kiloraft.v1.CallersRequest
-	63,  // 52: kiloraft.v1.NodeHistoryResponse.steps:type_name -> kiloraft.v1.NodeStep
-	43,  // 53: kiloraft.v1.NodeHistoryResponse.keys:type_name -> kiloraft.v1.HotKey
-	60,  // 54: kiloraft.v1.NodeHistoryResponse.events:type_name -> kiloraft.v1.ShardEvent
-	62,  // 55: kiloraft.v1.NodeHistoryResponse.copies:type_name -> kiloraft.v1.NodeHistoryResponse
-	49,  // 56: kiloraft.v1.NodeHistoryResponse.cluster_events:type_name -> kiloraft.v1.ClusterEvent
-	54,  // 57: kiloraft.v1.NodeHistoryResponse.callers:type_name -> kiloraft.v1.CallersResponse
-	65,  // 58: kiloraft.v1.NodeStep.reads:type_name -> kiloraft.v1.Latencies
-	65,  // 59: kiloraft.v1.NodeStep.writes:type_name -> kiloraft.v1.Latencies
-	64,  // 60: kiloraft.v1.NodeStep.keys:type_name -> kiloraft.v1.StepKeys
-	65,  // 61: kiloraft.v1.NodeStep.client_reads:type_name -> kiloraft.v1.Latencies
-	65,  // 62: kiloraft.v1.NodeStep.client_writes:type_name -> kiloraft.v1.Latencies
-	66,  // 63: kiloraft.v1.LimitInfo.limit:type_name -> kiloraft.v1.Limit
-	68,  // 64: kiloraft.v1.LimitInfo.quota:type_name -> kiloraft.v1.QuotaUse
-	71,  // 65: kiloraft.v1.LimitInfo.rate:type_name -> kiloraft.v1.RateUse
-	67,  // 66: kiloraft.v1.ListLimitsResponse.limits:type_name -> kiloraft.v1.LimitInfo
-	66,  // 67: kiloraft.v1.SetLimitResponse.limit:type_name -> kiloraft.v1.Limit
-	66,  // 68: kiloraft.v1.SetLimitResponse.previous:type_name -> kiloraft.v1.Limit
-	66,  // 69: kiloraft.v1.RemoveLimitResponse.removed:type_name -> kiloraft.v1.Limit
-	66,  // 70: kiloraft.v1.ImportLimitsRequest.limits:type_name -> kiloraft.v1.Limit
-	66,  // 71: kiloraft.v1.ImportLimitsResponse.left_out:type_name -> kiloraft.v1.Limit
-	80,  // 72: kiloraft.v1.ListSettingsResponse.settings:type_name -> kiloraft.v1.Setting
-	80,  // 73: kiloraft.v1.SetSettingResponse.setting:type_name -> kiloraft.v1.Setting
-	87,  // 74: kiloraft.v1.UsageResponse.usage:type_name -> kiloraft.v1.PrefixUsage
-	87,  // 75: kiloraft.v1.PrefixUsage.children:type_name -> kiloraft.v1.PrefixUsage
-	91,  // 76: kiloraft.v1.InspectKeyResponse.versions:type_name -> kiloraft.v1.KeyVersion
-	41,  // 77: kiloraft.v1.InspectKeyResponse.parts:type_name -> kiloraft.v1.HeldPart
-	90,  // 78: kiloraft.v1.InspectKeyResponse.decisions:type_name -> kiloraft.v1.KeyDecision
-	94,  // 79: kiloraft.v1.TransferLeaderResponse.forecast:type_name -> kiloraft.v1.Forecast
-	95,  // 80: kiloraft.v1.Forecast.changes:type_name -> kiloraft.v1.ForecastChange
-	10,  // 81: kiloraft.v1.JoinResponse.nodes:type_name -> kiloraft.v1.NodeAddress
-	101, // 82: kiloraft.v1.NodeReportRequest.quotas:type_name -> kiloraft.v1.QuotaPoll
-	100, // 83: kiloraft.v1.NodeReportRequest.differences:type_name -> kiloraft.v1.Differences
-	99,  // 84: kiloraft.v1.NodeReportRequest.filter:type_name -> kiloraft.v1.ShardFilter
-	190, // 85: kiloraft.v1.NodeReportRequest.snapshot_limits:type_name -> kiloraft.v1.NodeReportRequest.SnapshotLimitsEntry
-	102, // 86: kiloraft.v1.QuotaPoll.segments:type_name -> kiloraft.v1.QuotaSegment
-	28,  // 87: kiloraft.v1.NodeReportResponse.node:type_name -> kiloraft.v1.NodeInfo
-	38,  // 88: kiloraft.v1.NodeReportResponse.replicas:type_name -> kiloraft.v1.ReplicaInfo
-	107, // 89: kiloraft.v1.NodeReportResponse.placement:type_name -> kiloraft.v1.PlacementReport
-	106, // 90: kiloraft.v1.NodeReportResponse.slow_peers:type_name -> kiloraft.v1.SlowPeer
-	103, // 91: kiloraft.v1.NodeReportResponse.quota_tallies:type_name -> kiloraft.v1.QuotaTally
-	67,  // 92: kiloraft.v1.NodeReportResponse.quotas:type_name -> kiloraft.v1.LimitInfo
-	67,  // 93: kiloraft.v1.NodeReportResponse.rates:type_name -> kiloraft.v1.LimitInfo
-	105, // 94: kiloraft.v1.NodeReportResponse.round_trips:type_name -> kiloraft.v1.PeerRoundTrip
-	108, // 95: kiloraft.v1.PlacementReport.nodes:type_name -> kiloraft.v1.PlacementNode
-	109, // 96: kiloraft.v1.PlacementReport.shards:type_name -> kiloraft.v1.PlacementNote
-	109, // 97: kiloraft.v1.PlacementReport.operations:type_name -> kiloraft.v1.PlacementNote
-	124, // 98: kiloraft.v1.PlacementReport.pins:type_name -> kiloraft.v1.PinInfo
-	117, // 99: kiloraft.v1.OperationResponse.operation:type_name -> kiloraft.v1.Operation
-	94,  // 100: kiloraft.v1.OperationResponse.forecast:type_name -> kiloraft.v1.Forecast
-	117, // 101: kiloraft.v1.ListOperationsResponse.operations:type_name -> kiloraft.v1.Operation
-	117, // 102: kiloraft.v1.ScatterShardsResponse.operations:type_name -> kiloraft.v1.Operation
-	109, // 103: kiloraft.v1.ScatterShardsResponse.refused:type_name -> kiloraft.v1.PlacementNote
-	109, // 104: kiloraft.v1.ExplainPlacementResponse.shards:type_name -> kiloraft.v1.PlacementNote
-	124, // 105: kiloraft.v1.ExplainPlacementResponse.pins:type_name -> kiloraft.v1.PinInfo
-	122, // 106: kiloraft.v1.PinTolerance.pin:type_name -> kiloraft.v1.Pin
-	23,  // 107: kiloraft.v1.PinTolerance.may_fail:type_name -> kiloraft.v1.FaultTolerance
-	122, // 108: kiloraft.v1.PinInfo.pin:type_name -> kiloraft.v1.Pin
-	124, // 109: kiloraft.v1.ListPinsResponse.pins:type_name -> kiloraft.v1.PinInfo
-	122, // 110: kiloraft.v1.SetPinRequest.pin:type_name -> kiloraft.v1.Pin
-	122, // 111: kiloraft.v1.SetPinResponse.previous:type_name -> kiloraft.v1.Pin
-	94,  // 112: kiloraft.v1.SetPinResponse.forecast:type_name -> kiloraft.v1.Forecast
-	122, // 113: kiloraft.v1.RemovePinResponse.removed:type_name -> kiloraft.v1.Pin
-	122, // 114: kiloraft.v1.RemovePinResponse.enclosing:type_name -> kiloraft.v1.Pin
-	17,  // 115: kiloraft.v1.ChangeMembershipResponse.descriptor:type_name -> kiloraft.v1.Descriptor
-	135, // 116: kiloraft.v1.SplitShardResponse.splits:type_name -> kiloraft.v1.ShardSplit
-	17,  // 117: kiloraft.v1.ShardSplit.parent:type_name -> kiloraft.v1.Descriptor
-	17,  // 118: kiloraft.v1.ShardSplit.child:type_name -> kiloraft.v1.Descriptor
-	138, // 119: kiloraft.v1.PlanSplitResponse.parts:type_name -> kiloraft.v1.SplitPart
-	117, // 120: kiloraft.v1.MergePrefixResponse.operations:type_name -> kiloraft.v1.Operation
-	141, // 121: kiloraft.v1.MergePrefixResponse.staying:type_name -> kiloraft.v1.StayingBorder
-	117, // 122: kiloraft.v1.MergeShardsResponse.operation:type_name -> kiloraft.v1.Operation
-	94,  // 123: kiloraft.v1.MergeShardsResponse.forecast:type_name -> kiloraft.v1.Forecast
-	17,  // 124: kiloraft.v1.MergeShardsResponse.left:type_name -> kiloraft.v1.Descriptor
-	17,  // 125: kiloraft.v1.MergeShardsResponse.right:type_name -> kiloraft.v1.Descriptor
-	146, // 126: kiloraft.v1.UnsplitShardsResponse.borders:type_name -> kiloraft.v1.Border
-	16,  // 127: kiloraft.v1.PeerSplitShardRequest.epoch:type_name -> kiloraft.v1.Epoch
-	17,  // 128: kiloraft.v1.PeerSplitShardResponse.parent:type_name -> kiloraft.v1.Descriptor
-	17,  // 129: kiloraft.v1.PeerSplitShardResponse.children:type_name -> kiloraft.v1.Descriptor
-	155, // 130: kiloraft.v1.ExportLeasesResponse.leases:type_name -> kiloraft.v1.GrantedLease
-	155, // 131: kiloraft.v1.ImportLeasesRequest.leases:type_name -> kiloraft.v1.GrantedLease
-	161, // 132: kiloraft.v1.Backup.copy:type_name -> kiloraft.v1.FullCopy
-	160, // 133: kiloraft.v1.GetBackupResponse.backup:type_name -> kiloraft.v1.Backup
-	162, // 134: kiloraft.v1.GetBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
-	162, // 135: kiloraft.v1.UpdateBackupRequest.expected:type_name -> kiloraft.v1.BackupVersion
-	160, // 136: kiloraft.v1.UpdateBackupRequest.backup:type_name -> kiloraft.v1.Backup
-	160, // 137: kiloraft.v1.UpdateBackupResponse.backup:type_name -> kiloraft.v1.Backup
-	162, // 138: kiloraft.v1.UpdateBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
-	160, // 139: kiloraft.v1.StopBackupResponse.stopped:type_name -> kiloraft.v1.Backup
-	170, // 140: kiloraft.v1.Restore.progress:type_name -> kiloraft.v1.RestoreProgress
-	169, // 141: kiloraft.v1.BeginRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	169, // 142: kiloraft.v1.GetRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	170, // 143: kiloraft.v1.UpdateRestoreRequest.progress:type_name -> kiloraft.v1.RestoreProgress
-	169, // 144: kiloraft.v1.UpdateRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	179, // 145: kiloraft.v1.PutPrefixRestoreRequest.restore:type_name -> kiloraft.v1.PrefixRestore
-	179, // 146: kiloraft.v1.ListPrefixRestoresResponse.restores:type_name -> kiloraft.v1.PrefixRestore
-	179, // 147: kiloraft.v1.RemovePrefixRestoreRequest.replaced:type_name -> kiloraft.v1.PrefixRestore
-	179, // 148: kiloraft.v1.RemovePrefixRestoreResponse.removed:type_name -> kiloraft.v1.PrefixRestore
-	160, // 149: kiloraft.v1.BackupStatus.backup:type_name -> kiloraft.v1.Backup
-	169, // 150: kiloraft.v1.BackupStatus.restore:type_name -> kiloraft.v1.Restore
-	179, // 151: kiloraft.v1.BackupStatus.prefix_restores:type_name -> kiloraft.v1.PrefixRestore
-	6,   // 152: kiloraft.v1.Cluster.Info:input_type -> kiloraft.v1.InfoRequest
-	20,  // 153: kiloraft.v1.Cluster.Status:input_type -> kiloraft.v1.StatusRequest
-	26,  // 154: kiloraft.v1.Cluster.ListNodes:input_type -> kiloraft.v1.ListNodesRequest
-	35,  // 155: kiloraft.v1.Cluster.ListShards:input_type -> kiloraft.v1.ListShardsRequest
-	47,  // 156: kiloraft.v1.Cluster.History:input_type -> kiloraft.v1.HistoryRequest
-	56,  // 157: kiloraft.v1.Cluster.HeatMap:input_type -> kiloraft.v1.HeatMapRequest
-	78,  // 158: kiloraft.v1.Cluster.ListSettings:input_type -> kiloraft.v1.ListSettingsRequest
-	69,  // 159: kiloraft.v1.Cluster.ListLimits:input_type -> kiloraft.v1.ListLimitsRequest
-	88,  // 160: kiloraft.v1.Cluster.InspectKey:input_type -> kiloraft.v1.InspectKeyRequest
-	85,  // 161: kiloraft.v1.Cluster.Usage:input_type -> kiloraft.v1.UsageRequest
-	115, // 162: kiloraft.v1.Cluster.ListOperations:input_type -> kiloraft.v1.ListOperationsRequest
-	120, // 163: kiloraft.v1.Cluster.ExplainPlacement:input_type -> kiloraft.v1.ExplainPlacementRequest
-	125, // 164: kiloraft.v1.Cluster.ListPins:input_type -> kiloraft.v1.ListPinsRequest
-	53,  // 165: kiloraft.v1.Diagnosis.Callers:input_type -> kiloraft.v1.CallersRequest
-	136, // 166: kiloraft.v1.Diagnosis.PlanSplit:input_type -> kiloraft.v1.PlanSplitRequest
-	12,  // 167: kiloraft.v1.Admin.Init:input_type -> kiloraft.v1.InitRequest
-	92,  // 168: kiloraft.v1.Admin.TransferLeader:input_type -> kiloraft.v1.TransferLeaderRequest
-	81,  // 169: kiloraft.v1.Admin.SetSetting:input_type -> kiloraft.v1.SetSettingRequest
-	72,  // 170: kiloraft.v1.Admin.SetLimit:input_type -> kiloraft.v1.SetLimitRequest
-	74,  // 171: kiloraft.v1.Admin.RemoveLimit:input_type -> kiloraft.v1.RemoveLimitRequest
-	127, // 172: kiloraft.v1.Admin.SetPin:input_type -> kiloraft.v1.SetPinRequest
-	129, // 173: kiloraft.v1.Admin.RemovePin:input_type -> kiloraft.v1.RemovePinRequest
-	110, // 174: kiloraft.v1.Admin.ChangeReplicas:input_type -> kiloraft.v1.ChangeReplicasRequest
-	111, // 175: kiloraft.v1.Admin.DrainNode:input_type -> kiloraft.v1.DrainNodeRequest
-	112, // 176: kiloraft.v1.Admin.DecommissionNode:input_type -> kiloraft.v1.DecommissionNodeRequest
-	113, // 177: kiloraft.v1.Admin.CancelOperation:input_type -> kiloraft.v1.CancelOperationRequest
-	118, // 178: kiloraft.v1.Admin.ScatterShards:input_type -> kiloraft.v1.ScatterShardsRequest
-	139, // 179: kiloraft.v1.Admin.ScatterPrefix:input_type -> kiloraft.v1.PrefixRequest
-	83,  // 180: kiloraft.v1.Admin.CheckShard:input_type -> kiloraft.v1.CheckShardRequest
-	133, // 181: kiloraft.v1.Admin.SplitShard:input_type -> kiloraft.v1.SplitShardRequest
-	142, // 182: kiloraft.v1.Admin.MergeShards:input_type -> kiloraft.v1.MergeShardsRequest
-	139, // 183: kiloraft.v1.Admin.MergePrefix:input_type -> kiloraft.v1.PrefixRequest
-	144, // 184: kiloraft.v1.Admin.UnsplitShards:input_type -> kiloraft.v1.UnsplitShardsRequest
-	24,  // 185: kiloraft.v1.Admin.AdvanceRevision:input_type -> kiloraft.v1.AdvanceRevisionRequest
-	14,  // 186: kiloraft.v1.Admin.FinalizeUpgrade:input_type -> kiloraft.v1.FinalizeUpgradeRequest
-	151, // 187: kiloraft.v1.Admin.ExportPolicy:input_type -> kiloraft.v1.ExportPolicyRequest
-	156, // 188: kiloraft.v1.Admin.ExportLeases:input_type -> kiloraft.v1.ExportLeasesRequest
-	163, // 189: kiloraft.v1.Admin.GetBackup:input_type -> kiloraft.v1.GetBackupRequest
-	165, // 190: kiloraft.v1.Admin.UpdateBackup:input_type -> kiloraft.v1.UpdateBackupRequest
-	167, // 191: kiloraft.v1.Admin.StopBackup:input_type -> kiloraft.v1.StopBackupRequest
-	171, // 192: kiloraft.v1.Admin.BeginRestore:input_type -> kiloraft.v1.BeginRestoreRequest
-	173, // 193: kiloraft.v1.Admin.GetRestore:input_type -> kiloraft.v1.GetRestoreRequest
-	175, // 194: kiloraft.v1.Admin.UpdateRestore:input_type -> kiloraft.v1.UpdateRestoreRequest
-	158, // 195: kiloraft.v1.Admin.ImportLeases:input_type -> kiloraft.v1.ImportLeasesRequest
-	153, // 196: kiloraft.v1.Admin.ImportPolicy:input_type -> kiloraft.v1.ImportPolicyRequest
-	76,  // 197: kiloraft.v1.Admin.ImportLimits:input_type -> kiloraft.v1.ImportLimitsRequest
-	177, // 198: kiloraft.v1.Admin.EndRestore:input_type -> kiloraft.v1.EndRestoreRequest
-	180, // 199: kiloraft.v1.Admin.PutPrefixRestore:input_type -> kiloraft.v1.PutPrefixRestoreRequest
-	182, // 200: kiloraft.v1.Admin.ListPrefixRestores:input_type -> kiloraft.v1.ListPrefixRestoresRequest
-	184, // 201: kiloraft.v1.Admin.RemovePrefixRestore:input_type -> kiloraft.v1.RemovePrefixRestoreRequest
-	96,  // 202: kiloraft.v1.Peer.Join:input_type -> kiloraft.v1.JoinRequest
-	98,  // 203: kiloraft.v1.Peer.NodeReport:input_type -> kiloraft.v1.NodeReportRequest
-	61,  // 204: kiloraft.v1.Peer.NodeHistory:input_type -> kiloraft.v1.NodeHistoryRequest
-	131, // 205: kiloraft.v1.Peer.ChangeMembership:input_type -> kiloraft.v1.ChangeMembershipRequest
-	147, // 206: kiloraft.v1.Peer.SplitShard:input_type -> kiloraft.v1.PeerSplitShardRequest
-	149, // 207: kiloraft.v1.Peer.TransferShard:input_type -> kiloraft.v1.TransferShardRequest
-	2,   // 208: kiloraft.v1.Peer.RefreshPolicy:input_type -> kiloraft.v1.RefreshPolicyRequest
-	4,   // 209: kiloraft.v1.Peer.RefreshLimits:input_type -> kiloraft.v1.RefreshLimitsRequest
-	0,   // 210: kiloraft.v1.Debug.Capture:input_type -> kiloraft.v1.CaptureRequest
-	8,   // 211: kiloraft.v1.Cluster.Info:output_type -> kiloraft.v1.InfoResponse
-	21,  // 212: kiloraft.v1.Cluster.Status:output_type -> kiloraft.v1.StatusResponse
-	27,  // 213: kiloraft.v1.Cluster.ListNodes:output_type -> kiloraft.v1.ListNodesResponse
-	36,  // 214: kiloraft.v1.Cluster.ListShards:output_type -> kiloraft.v1.ListShardsResponse
-	48,  // 215: kiloraft.v1.Cluster.History:output_type -> kiloraft.v1.HistoryResponse
-	57,  // 216: kiloraft.v1.Cluster.HeatMap:output_type -> kiloraft.v1.HeatMapResponse
-	79,  // 217: kiloraft.v1.Cluster.ListSettings:output_type -> kiloraft.v1.ListSettingsResponse
-	70,  // 218: kiloraft.v1.Cluster.ListLimits:output_type -> kiloraft.v1.ListLimitsResponse
-	89,  // 219: kiloraft.v1.Cluster.InspectKey:output_type -> kiloraft.v1.InspectKeyResponse
-	86,  // 220: kiloraft.v1.Cluster.Usage:output_type -> kiloraft.v1.UsageResponse
-	116, // 221: kiloraft.v1.Cluster.ListOperations:output_type -> kiloraft.v1.ListOperationsResponse
-	121, // 222: kiloraft.v1.Cluster.ExplainPlacement:output_type -> kiloraft.v1.ExplainPlacementResponse
-	126, // 223: kiloraft.v1.Cluster.ListPins:output_type -> kiloraft.v1.ListPinsResponse
-	54,  // 224: kiloraft.v1.Diagnosis.Callers:output_type -> kiloraft.v1.CallersResponse
-	137, // 225: kiloraft.v1.Diagnosis.PlanSplit:output_type -> kiloraft.v1.PlanSplitResponse
-	13,  // 226: kiloraft.v1.Admin.Init:output_type -> kiloraft.v1.InitResponse
-	93,  // 227: kiloraft.v1.Admin.TransferLeader:output_type -> kiloraft.v1.TransferLeaderResponse
-	82,  // 228: kiloraft.v1.Admin.SetSetting:output_type -> kiloraft.v1.SetSettingResponse
-	73,  // 229: kiloraft.v1.Admin.SetLimit:output_type -> kiloraft.v1.SetLimitResponse
-	75,  // 230: kiloraft.v1.Admin.RemoveLimit:output_type -> kiloraft.v1.RemoveLimitResponse
-	128, // 231: kiloraft.v1.Admin.SetPin:output_type -> kiloraft.v1.SetPinResponse
-	130, // 232: kiloraft.v1.Admin.RemovePin:output_type -> kiloraft.v1.RemovePinResponse
-	114, // 233: kiloraft.v1.Admin.ChangeReplicas:output_type -> kiloraft.v1.OperationResponse
-	114, // 234: kiloraft.v1.Admin.DrainNode:output_type -> kiloraft.v1.OperationResponse
-	114, // 235: kiloraft.v1.Admin.DecommissionNode:output_type -> kiloraft.v1.OperationResponse
-	114, // 236: kiloraft.v1.Admin.CancelOperation:output_type -> kiloraft.v1.OperationResponse
-	119, // 237: kiloraft.v1.Admin.ScatterShards:output_type -> kiloraft.v1.ScatterShardsResponse
-	119, // 238: kiloraft.v1.Admin.ScatterPrefix:output_type -> kiloraft.v1.ScatterShardsResponse
-	84,  // 239: kiloraft.v1.Admin.CheckShard:output_type -> kiloraft.v1.CheckShardResponse
-	134, // 240: kiloraft.v1.Admin.SplitShard:output_type -> kiloraft.v1.SplitShardResponse
-	143, // 241: kiloraft.v1.Admin.MergeShards:output_type -> kiloraft.v1.MergeShardsResponse
-	140, // 242: kiloraft.v1.Admin.MergePrefix:output_type -> kiloraft.v1.MergePrefixResponse
-	145, // 243: kiloraft.v1.Admin.UnsplitShards:output_type -> kiloraft.v1.UnsplitShardsResponse
-	25,  // 244: kiloraft.v1.Admin.AdvanceRevision:output_type -> kiloraft.v1.AdvanceRevisionResponse
-	15,  // 245: kiloraft.v1.Admin.FinalizeUpgrade:output_type -> kiloraft.v1.FinalizeUpgradeResponse
-	152, // 246: kiloraft.v1.Admin.ExportPolicy:output_type -> kiloraft.v1.ExportPolicyResponse
-	157, // 247: kiloraft.v1.Admin.ExportLeases:output_type -> kiloraft.v1.ExportLeasesResponse
-	164, // 248: kiloraft.v1.Admin.GetBackup:output_type -> kiloraft.v1.GetBackupResponse
-	166, // 249: kiloraft.v1.Admin.UpdateBackup:output_type -> kiloraft.v1.UpdateBackupResponse
-	168, // 250: kiloraft.v1.Admin.StopBackup:output_type -> kiloraft.v1.StopBackupResponse
-	172, // 251: kiloraft.v1.Admin.BeginRestore:output_type -> kiloraft.v1.BeginRestoreResponse
-	174, // 252: kiloraft.v1.Admin.GetRestore:output_type -> kiloraft.v1.GetRestoreResponse
-	176, // 253: kiloraft.v1.Admin.UpdateRestore:output_type -> kiloraft.v1.UpdateRestoreResponse
-	159, // 254: kiloraft.v1.Admin.ImportLeases:output_type -> kiloraft.v1.ImportLeasesResponse
-	154, // 255: kiloraft.v1.Admin.ImportPolicy:output_type -> kiloraft.v1.ImportPolicyResponse
-	77,  // 256: kiloraft.v1.Admin.ImportLimits:output_type -> kiloraft.v1.ImportLimitsResponse
-	178, // 257: kiloraft.v1.Admin.EndRestore:output_type -> kiloraft.v1.EndRestoreResponse
-	181, // 258: kiloraft.v1.Admin.PutPrefixRestore:output_type -> kiloraft.v1.PutPrefixRestoreResponse
-	183, // 259: kiloraft.v1.Admin.ListPrefixRestores:output_type -> kiloraft.v1.ListPrefixRestoresResponse
-	185, // 260: kiloraft.v1.Admin.RemovePrefixRestore:output_type -> kiloraft.v1.RemovePrefixRestoreResponse
-	97,  // 261: kiloraft.v1.Peer.Join:output_type -> kiloraft.v1.JoinResponse
-	104, // 262: kiloraft.v1.Peer.NodeReport:output_type -> kiloraft.v1.NodeReportResponse
-	62,  // 263: kiloraft.v1.Peer.NodeHistory:output_type -> kiloraft.v1.NodeHistoryResponse
-	132, // 264: kiloraft.v1.Peer.ChangeMembership:output_type -> kiloraft.v1.ChangeMembershipResponse
-	148, // 265: kiloraft.v1.Peer.SplitShard:output_type -> kiloraft.v1.PeerSplitShardResponse
-	150, // 266: kiloraft.v1.Peer.TransferShard:output_type -> kiloraft.v1.TransferShardResponse
-	3,   // 267: kiloraft.v1.Peer.RefreshPolicy:output_type -> kiloraft.v1.RefreshPolicyResponse
-	5,   // 268: kiloraft.v1.Peer.RefreshLimits:output_type -> kiloraft.v1.RefreshLimitsResponse
-	1,   // 269: kiloraft.v1.Debug.Capture:output_type -> kiloraft.v1.CaptureResponse
-	211, // [211:270] is the sub-list for method output_type
-	152, // [152:211] is the sub-list for method input_type
-	152, // [152:152] is the sub-list for extension type_name
-	152, // [152:152] is the sub-list for extension extendee
-	0,   // [0:152] is the sub-list for field type_name
+	30,  // 28: kiloraft.v1.NodeInfo.expiring_clients:type_name -> kiloraft.v1.ExpiringClient
+	38,  // 29: kiloraft.v1.ListShardsResponse.shards:type_name -> kiloraft.v1.ShardInfo
+	17,  // 30: kiloraft.v1.ShardInfo.descriptor:type_name -> kiloraft.v1.Descriptor
+	39,  // 31: kiloraft.v1.ShardInfo.replicas:type_name -> kiloraft.v1.ReplicaInfo
+	17,  // 32: kiloraft.v1.ReplicaInfo.descriptor:type_name -> kiloraft.v1.Descriptor
+	47,  // 33: kiloraft.v1.ReplicaInfo.progress:type_name -> kiloraft.v1.MemberProgress
+	45,  // 34: kiloraft.v1.ReplicaInfo.check:type_name -> kiloraft.v1.ReplicaCheck
+	46,  // 35: kiloraft.v1.ReplicaInfo.snapshot_size:type_name -> kiloraft.v1.SnapshotSize
+	44,  // 36: kiloraft.v1.ReplicaInfo.hot_keys:type_name -> kiloraft.v1.HotKey
+	41,  // 37: kiloraft.v1.ReplicaInfo.old_parts:type_name -> kiloraft.v1.OldParts
+	40,  // 38: kiloraft.v1.ReplicaInfo.sweeps:type_name -> kiloraft.v1.Sweep
+	42,  // 39: kiloraft.v1.OldParts.oldest:type_name -> kiloraft.v1.HeldPart
+	43,  // 40: kiloraft.v1.OldParts.keys:type_name -> kiloraft.v1.BlockedKeys
+	51,  // 41: kiloraft.v1.HistoryResponse.timeline:type_name -> kiloraft.v1.Timeline
+	53,  // 42: kiloraft.v1.HistoryResponse.cluster:type_name -> kiloraft.v1.Series
+	50,  // 43: kiloraft.v1.HistoryResponse.events:type_name -> kiloraft.v1.ClusterEvent
+	61,  // 44: kiloraft.v1.ClusterEvent.shard_event:type_name -> kiloraft.v1.ShardEvent
+	52,  // 45: kiloraft.v1.Timeline.nodes:type_name -> kiloraft.v1.HistoryNode
+	53,  // 46: kiloraft.v1.HistoryNode.series:type_name -> kiloraft.v1.Series
+	56,  // 47: kiloraft.v1.CallersResponse.callers:type_name -> kiloraft.v1.CallerRow
+	51,  // 48: kiloraft.v1.HeatMapResponse.timeline:type_name -> kiloraft.v1.Timeline
+	59,  // 49: kiloraft.v1.HeatMapResponse.rows:type_name -> kiloraft.v1.HeatRow
+	60,  // 50: kiloraft.v1.HeatMapResponse.events:type_name -> kiloraft.v1.HeatEvent
+	61,  // 51: kiloraft.v1.HeatEvent.event:type_name -> kiloraft.v1.ShardEvent
+	54,  // 52: kiloraft.v1.NodeHistoryRequest.callers:type_name -> kiloraft.v1.CallersRequest
+	64,  // 53: kiloraft.v1.NodeHistoryResponse.steps:type_name -> kiloraft.v1.NodeStep
+	44,  // 54: kiloraft.v1.NodeHistoryResponse.keys:type_name -> kiloraft.v1.HotKey
+	61,  // 55: kiloraft.v1.NodeHistoryResponse.events:type_name -> kiloraft.v1.ShardEvent
+	63,  // 56: kiloraft.v1.NodeHistoryResponse.copies:type_name -> kiloraft.v1.NodeHistoryResponse
+	50,  // 57: kiloraft.v1.NodeHistoryResponse.cluster_events:type_name -> kiloraft.v1.ClusterEvent
+	55,  // 58: kiloraft.v1.NodeHistoryResponse.callers:type_name -> kiloraft.v1.CallersResponse
+	66,  // 59: kiloraft.v1.NodeStep.reads:type_name -> kiloraft.v1.Latencies
+	66,  // 60: kiloraft.v1.NodeStep.writes:type_name -> kiloraft.v1.Latencies
+	65,  // 61: kiloraft.v1.NodeStep.keys:type_name -> kiloraft.v1.StepKeys
+	66,  // 62: kiloraft.v1.NodeStep.client_reads:type_name -> kiloraft.v1.Latencies
+	66,  // 63: kiloraft.v1.NodeStep.client_writes:type_name -> kiloraft.v1.Latencies
+	67,  // 64: kiloraft.v1.LimitInfo.limit:type_name -> kiloraft.v1.Limit
+	69,  // 65: kiloraft.v1.LimitInfo.quota:type_name -> kiloraft.v1.QuotaUse
+	72,  // 66: kiloraft.v1.LimitInfo.rate:type_name -> kiloraft.v1.RateUse
+	68,  // 67: kiloraft.v1.ListLimitsResponse.limits:type_name -> kiloraft.v1.LimitInfo
+	67,  // 68: kiloraft.v1.SetLimitResponse.limit:type_name -> kiloraft.v1.Limit
+	67,  // 69: kiloraft.v1.SetLimitResponse.previous:type_name -> kiloraft.v1.Limit
+	67,  // 70: kiloraft.v1.RemoveLimitResponse.removed:type_name -> kiloraft.v1.Limit
+	67,  // 71: kiloraft.v1.ImportLimitsRequest.limits:type_name -> kiloraft.v1.Limit
+	67,  // 72: kiloraft.v1.ImportLimitsResponse.left_out:type_name -> kiloraft.v1.Limit
+	81,  // 73: kiloraft.v1.ListSettingsResponse.settings:type_name -> kiloraft.v1.Setting
+	81,  // 74: kiloraft.v1.SetSettingResponse.setting:type_name -> kiloraft.v1.Setting
+	88,  // 75: kiloraft.v1.UsageResponse.usage:type_name -> kiloraft.v1.PrefixUsage
+	88,  // 76: kiloraft.v1.PrefixUsage.children:type_name -> kiloraft.v1.PrefixUsage
+	92,  // 77: kiloraft.v1.InspectKeyResponse.versions:type_name -> kiloraft.v1.KeyVersion
+	42,  // 78: kiloraft.v1.InspectKeyResponse.parts:type_name -> kiloraft.v1.HeldPart
+	91,  // 79: kiloraft.v1.InspectKeyResponse.decisions:type_name -> kiloraft.v1.KeyDecision
+	95,  // 80: kiloraft.v1.TransferLeaderResponse.forecast:type_name -> kiloraft.v1.Forecast
+	96,  // 81: kiloraft.v1.Forecast.changes:type_name -> kiloraft.v1.ForecastChange
+	10,  // 82: kiloraft.v1.JoinResponse.nodes:type_name -> kiloraft.v1.NodeAddress
+	102, // 83: kiloraft.v1.NodeReportRequest.quotas:type_name -> kiloraft.v1.QuotaPoll
+	101, // 84: kiloraft.v1.NodeReportRequest.differences:type_name -> kiloraft.v1.Differences
+	100, // 85: kiloraft.v1.NodeReportRequest.filter:type_name -> kiloraft.v1.ShardFilter
+	191, // 86: kiloraft.v1.NodeReportRequest.snapshot_limits:type_name -> kiloraft.v1.NodeReportRequest.SnapshotLimitsEntry
+	103, // 87: kiloraft.v1.QuotaPoll.segments:type_name -> kiloraft.v1.QuotaSegment
+	28,  // 88: kiloraft.v1.NodeReportResponse.node:type_name -> kiloraft.v1.NodeInfo
+	39,  // 89: kiloraft.v1.NodeReportResponse.replicas:type_name -> kiloraft.v1.ReplicaInfo
+	108, // 90: kiloraft.v1.NodeReportResponse.placement:type_name -> kiloraft.v1.PlacementReport
+	107, // 91: kiloraft.v1.NodeReportResponse.slow_peers:type_name -> kiloraft.v1.SlowPeer
+	104, // 92: kiloraft.v1.NodeReportResponse.quota_tallies:type_name -> kiloraft.v1.QuotaTally
+	68,  // 93: kiloraft.v1.NodeReportResponse.quotas:type_name -> kiloraft.v1.LimitInfo
+	68,  // 94: kiloraft.v1.NodeReportResponse.rates:type_name -> kiloraft.v1.LimitInfo
+	106, // 95: kiloraft.v1.NodeReportResponse.round_trips:type_name -> kiloraft.v1.PeerRoundTrip
+	109, // 96: kiloraft.v1.PlacementReport.nodes:type_name -> kiloraft.v1.PlacementNode
+	110, // 97: kiloraft.v1.PlacementReport.shards:type_name -> kiloraft.v1.PlacementNote
+	110, // 98: kiloraft.v1.PlacementReport.operations:type_name -> kiloraft.v1.PlacementNote
+	125, // 99: kiloraft.v1.PlacementReport.pins:type_name -> kiloraft.v1.PinInfo
+	118, // 100: kiloraft.v1.OperationResponse.operation:type_name -> kiloraft.v1.Operation
+	95,  // 101: kiloraft.v1.OperationResponse.forecast:type_name -> kiloraft.v1.Forecast
+	118, // 102: kiloraft.v1.ListOperationsResponse.operations:type_name -> kiloraft.v1.Operation
+	118, // 103: kiloraft.v1.ScatterShardsResponse.operations:type_name -> kiloraft.v1.Operation
+	110, // 104: kiloraft.v1.ScatterShardsResponse.refused:type_name -> kiloraft.v1.PlacementNote
+	110, // 105: kiloraft.v1.ExplainPlacementResponse.shards:type_name -> kiloraft.v1.PlacementNote
+	125, // 106: kiloraft.v1.ExplainPlacementResponse.pins:type_name -> kiloraft.v1.PinInfo
+	123, // 107: kiloraft.v1.PinTolerance.pin:type_name -> kiloraft.v1.Pin
+	23,  // 108: kiloraft.v1.PinTolerance.may_fail:type_name -> kiloraft.v1.FaultTolerance
+	123, // 109: kiloraft.v1.PinInfo.pin:type_name -> kiloraft.v1.Pin
+	125, // 110: kiloraft.v1.ListPinsResponse.pins:type_name -> kiloraft.v1.PinInfo
+	123, // 111: kiloraft.v1.SetPinRequest.pin:type_name -> kiloraft.v1.Pin
+	123, // 112: kiloraft.v1.SetPinResponse.previous:type_name -> kiloraft.v1.Pin
+	95,  // 113: kiloraft.v1.SetPinResponse.forecast:type_name -> kiloraft.v1.Forecast
+	123, // 114: kiloraft.v1.RemovePinResponse.removed:type_name -> kiloraft.v1.Pin
+	123, // 115: kiloraft.v1.RemovePinResponse.enclosing:type_name -> kiloraft.v1.Pin
+	17,  // 116: kiloraft.v1.ChangeMembershipResponse.descriptor:type_name -> kiloraft.v1.Descriptor
+	136, // 117: kiloraft.v1.SplitShardResponse.splits:type_name -> kiloraft.v1.ShardSplit
+	17,  // 118: kiloraft.v1.ShardSplit.parent:type_name -> kiloraft.v1.Descriptor
+	17,  // 119: kiloraft.v1.ShardSplit.child:type_name -> kiloraft.v1.Descriptor
+	139, // 120: kiloraft.v1.PlanSplitResponse.parts:type_name -> kiloraft.v1.SplitPart
+	118, // 121: kiloraft.v1.MergePrefixResponse.operations:type_name -> kiloraft.v1.Operation
+	142, // 122: kiloraft.v1.MergePrefixResponse.staying:type_name -> kiloraft.v1.StayingBorder
+	118, // 123: kiloraft.v1.MergeShardsResponse.operation:type_name -> kiloraft.v1.Operation
+	95,  // 124: kiloraft.v1.MergeShardsResponse.forecast:type_name -> kiloraft.v1.Forecast
+	17,  // 125: kiloraft.v1.MergeShardsResponse.left:type_name -> kiloraft.v1.Descriptor
+	17,  // 126: kiloraft.v1.MergeShardsResponse.right:type_name -> kiloraft.v1.Descriptor
+	147, // 127: kiloraft.v1.UnsplitShardsResponse.borders:type_name -> kiloraft.v1.Border
+	16,  // 128: kiloraft.v1.PeerSplitShardRequest.epoch:type_name -> kiloraft.v1.Epoch
+	17,  // 129: kiloraft.v1.PeerSplitShardResponse.parent:type_name -> kiloraft.v1.Descriptor
+	17,  // 130: kiloraft.v1.PeerSplitShardResponse.children:type_name -> kiloraft.v1.Descriptor
+	156, // 131: kiloraft.v1.ExportLeasesResponse.leases:type_name -> kiloraft.v1.GrantedLease
+	156, // 132: kiloraft.v1.ImportLeasesRequest.leases:type_name -> kiloraft.v1.GrantedLease
+	162, // 133: kiloraft.v1.Backup.copy:type_name -> kiloraft.v1.FullCopy
+	161, // 134: kiloraft.v1.GetBackupResponse.backup:type_name -> kiloraft.v1.Backup
+	163, // 135: kiloraft.v1.GetBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
+	163, // 136: kiloraft.v1.UpdateBackupRequest.expected:type_name -> kiloraft.v1.BackupVersion
+	161, // 137: kiloraft.v1.UpdateBackupRequest.backup:type_name -> kiloraft.v1.Backup
+	161, // 138: kiloraft.v1.UpdateBackupResponse.backup:type_name -> kiloraft.v1.Backup
+	163, // 139: kiloraft.v1.UpdateBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
+	161, // 140: kiloraft.v1.StopBackupResponse.stopped:type_name -> kiloraft.v1.Backup
+	171, // 141: kiloraft.v1.Restore.progress:type_name -> kiloraft.v1.RestoreProgress
+	170, // 142: kiloraft.v1.BeginRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	170, // 143: kiloraft.v1.GetRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	171, // 144: kiloraft.v1.UpdateRestoreRequest.progress:type_name -> kiloraft.v1.RestoreProgress
+	170, // 145: kiloraft.v1.UpdateRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	180, // 146: kiloraft.v1.PutPrefixRestoreRequest.restore:type_name -> kiloraft.v1.PrefixRestore
+	180, // 147: kiloraft.v1.ListPrefixRestoresResponse.restores:type_name -> kiloraft.v1.PrefixRestore
+	180, // 148: kiloraft.v1.RemovePrefixRestoreRequest.replaced:type_name -> kiloraft.v1.PrefixRestore
+	180, // 149: kiloraft.v1.RemovePrefixRestoreResponse.removed:type_name -> kiloraft.v1.PrefixRestore
+	161, // 150: kiloraft.v1.BackupStatus.backup:type_name -> kiloraft.v1.Backup
+	170, // 151: kiloraft.v1.BackupStatus.restore:type_name -> kiloraft.v1.Restore
+	180, // 152: kiloraft.v1.BackupStatus.prefix_restores:type_name -> kiloraft.v1.PrefixRestore
+	6,   // 153: kiloraft.v1.Cluster.Info:input_type -> kiloraft.v1.InfoRequest
+	20,  // 154: kiloraft.v1.Cluster.Status:input_type -> kiloraft.v1.StatusRequest
+	26,  // 155: kiloraft.v1.Cluster.ListNodes:input_type -> kiloraft.v1.ListNodesRequest
+	36,  // 156: kiloraft.v1.Cluster.ListShards:input_type -> kiloraft.v1.ListShardsRequest
+	48,  // 157: kiloraft.v1.Cluster.History:input_type -> kiloraft.v1.HistoryRequest
+	57,  // 158: kiloraft.v1.Cluster.HeatMap:input_type -> kiloraft.v1.HeatMapRequest
+	79,  // 159: kiloraft.v1.Cluster.ListSettings:input_type -> kiloraft.v1.ListSettingsRequest
+	70,  // 160: kiloraft.v1.Cluster.ListLimits:input_type -> kiloraft.v1.ListLimitsRequest
+	89,  // 161: kiloraft.v1.Cluster.InspectKey:input_type -> kiloraft.v1.InspectKeyRequest
+	86,  // 162: kiloraft.v1.Cluster.Usage:input_type -> kiloraft.v1.UsageRequest
+	116, // 163: kiloraft.v1.Cluster.ListOperations:input_type -> kiloraft.v1.ListOperationsRequest
+	121, // 164: kiloraft.v1.Cluster.ExplainPlacement:input_type -> kiloraft.v1.ExplainPlacementRequest
+	126, // 165: kiloraft.v1.Cluster.ListPins:input_type -> kiloraft.v1.ListPinsRequest
+	54,  // 166: kiloraft.v1.Diagnosis.Callers:input_type -> kiloraft.v1.CallersRequest
+	137, // 167: kiloraft.v1.Diagnosis.PlanSplit:input_type -> kiloraft.v1.PlanSplitRequest
+	12,  // 168: kiloraft.v1.Admin.Init:input_type -> kiloraft.v1.InitRequest
+	93,  // 169: kiloraft.v1.Admin.TransferLeader:input_type -> kiloraft.v1.TransferLeaderRequest
+	82,  // 170: kiloraft.v1.Admin.SetSetting:input_type -> kiloraft.v1.SetSettingRequest
+	73,  // 171: kiloraft.v1.Admin.SetLimit:input_type -> kiloraft.v1.SetLimitRequest
+	75,  // 172: kiloraft.v1.Admin.RemoveLimit:input_type -> kiloraft.v1.RemoveLimitRequest
+	128, // 173: kiloraft.v1.Admin.SetPin:input_type -> kiloraft.v1.SetPinRequest
+	130, // 174: kiloraft.v1.Admin.RemovePin:input_type -> kiloraft.v1.RemovePinRequest
+	111, // 175: kiloraft.v1.Admin.ChangeReplicas:input_type -> kiloraft.v1.ChangeReplicasRequest
+	112, // 176: kiloraft.v1.Admin.DrainNode:input_type -> kiloraft.v1.DrainNodeRequest
+	113, // 177: kiloraft.v1.Admin.DecommissionNode:input_type -> kiloraft.v1.DecommissionNodeRequest
+	114, // 178: kiloraft.v1.Admin.CancelOperation:input_type -> kiloraft.v1.CancelOperationRequest
+	119, // 179: kiloraft.v1.Admin.ScatterShards:input_type -> kiloraft.v1.ScatterShardsRequest
+	140, // 180: kiloraft.v1.Admin.ScatterPrefix:input_type -> kiloraft.v1.PrefixRequest
+	84,  // 181: kiloraft.v1.Admin.CheckShard:input_type -> kiloraft.v1.CheckShardRequest
+	134, // 182: kiloraft.v1.Admin.SplitShard:input_type -> kiloraft.v1.SplitShardRequest
+	143, // 183: kiloraft.v1.Admin.MergeShards:input_type -> kiloraft.v1.MergeShardsRequest
+	140, // 184: kiloraft.v1.Admin.MergePrefix:input_type -> kiloraft.v1.PrefixRequest
+	145, // 185: kiloraft.v1.Admin.UnsplitShards:input_type -> kiloraft.v1.UnsplitShardsRequest
+	24,  // 186: kiloraft.v1.Admin.AdvanceRevision:input_type -> kiloraft.v1.AdvanceRevisionRequest
+	14,  // 187: kiloraft.v1.Admin.FinalizeUpgrade:input_type -> kiloraft.v1.FinalizeUpgradeRequest
+	152, // 188: kiloraft.v1.Admin.ExportPolicy:input_type -> kiloraft.v1.ExportPolicyRequest
+	157, // 189: kiloraft.v1.Admin.ExportLeases:input_type -> kiloraft.v1.ExportLeasesRequest
+	164, // 190: kiloraft.v1.Admin.GetBackup:input_type -> kiloraft.v1.GetBackupRequest
+	166, // 191: kiloraft.v1.Admin.UpdateBackup:input_type -> kiloraft.v1.UpdateBackupRequest
+	168, // 192: kiloraft.v1.Admin.StopBackup:input_type -> kiloraft.v1.StopBackupRequest
+	172, // 193: kiloraft.v1.Admin.BeginRestore:input_type -> kiloraft.v1.BeginRestoreRequest
+	174, // 194: kiloraft.v1.Admin.GetRestore:input_type -> kiloraft.v1.GetRestoreRequest
+	176, // 195: kiloraft.v1.Admin.UpdateRestore:input_type -> kiloraft.v1.UpdateRestoreRequest
+	159, // 196: kiloraft.v1.Admin.ImportLeases:input_type -> kiloraft.v1.ImportLeasesRequest
+	154, // 197: kiloraft.v1.Admin.ImportPolicy:input_type -> kiloraft.v1.ImportPolicyRequest
+	77,  // 198: kiloraft.v1.Admin.ImportLimits:input_type -> kiloraft.v1.ImportLimitsRequest
+	178, // 199: kiloraft.v1.Admin.EndRestore:input_type -> kiloraft.v1.EndRestoreRequest
+	181, // 200: kiloraft.v1.Admin.PutPrefixRestore:input_type -> kiloraft.v1.PutPrefixRestoreRequest
+	183, // 201: kiloraft.v1.Admin.ListPrefixRestores:input_type -> kiloraft.v1.ListPrefixRestoresRequest
+	185, // 202: kiloraft.v1.Admin.RemovePrefixRestore:input_type -> kiloraft.v1.RemovePrefixRestoreRequest
+	97,  // 203: kiloraft.v1.Peer.Join:input_type -> kiloraft.v1.JoinRequest
+	99,  // 204: kiloraft.v1.Peer.NodeReport:input_type -> kiloraft.v1.NodeReportRequest
+	62,  // 205: kiloraft.v1.Peer.NodeHistory:input_type -> kiloraft.v1.NodeHistoryRequest
+	132, // 206: kiloraft.v1.Peer.ChangeMembership:input_type -> kiloraft.v1.ChangeMembershipRequest
+	148, // 207: kiloraft.v1.Peer.SplitShard:input_type -> kiloraft.v1.PeerSplitShardRequest
+	150, // 208: kiloraft.v1.Peer.TransferShard:input_type -> kiloraft.v1.TransferShardRequest
+	2,   // 209: kiloraft.v1.Peer.RefreshPolicy:input_type -> kiloraft.v1.RefreshPolicyRequest
+	4,   // 210: kiloraft.v1.Peer.RefreshLimits:input_type -> kiloraft.v1.RefreshLimitsRequest
+	0,   // 211: kiloraft.v1.Debug.Capture:input_type -> kiloraft.v1.CaptureRequest
+	8,   // 212: kiloraft.v1.Cluster.Info:output_type -> kiloraft.v1.InfoResponse
+	21,  // 213: kiloraft.v1.Cluster.Status:output_type -> kiloraft.v1.StatusResponse
+	27,  // 214: kiloraft.v1.Cluster.ListNodes:output_type -> kiloraft.v1.ListNodesResponse
+	37,  // 215: kiloraft.v1.Cluster.ListShards:output_type -> kiloraft.v1.ListShardsResponse
+	49,  // 216: kiloraft.v1.Cluster.History:output_type -> kiloraft.v1.HistoryResponse
+	58,  // 217: kiloraft.v1.Cluster.HeatMap:output_type -> kiloraft.v1.HeatMapResponse
+	80,  // 218: kiloraft.v1.Cluster.ListSettings:output_type -> kiloraft.v1.ListSettingsResponse
+	71,  // 219: kiloraft.v1.Cluster.ListLimits:output_type -> kiloraft.v1.ListLimitsResponse
+	90,  // 220: kiloraft.v1.Cluster.InspectKey:output_type -> kiloraft.v1.InspectKeyResponse
+	87,  // 221: kiloraft.v1.Cluster.Usage:output_type -> kiloraft.v1.UsageResponse
+	117, // 222: kiloraft.v1.Cluster.ListOperations:output_type -> kiloraft.v1.ListOperationsResponse
+	122, // 223: kiloraft.v1.Cluster.ExplainPlacement:output_type -> kiloraft.v1.ExplainPlacementResponse
+	127, // 224: kiloraft.v1.Cluster.ListPins:output_type -> kiloraft.v1.ListPinsResponse
+	55,  // 225: kiloraft.v1.Diagnosis.Callers:output_type -> kiloraft.v1.CallersResponse
+	138, // 226: kiloraft.v1.Diagnosis.PlanSplit:output_type -> kiloraft.v1.PlanSplitResponse
+	13,  // 227: kiloraft.v1.Admin.Init:output_type -> kiloraft.v1.InitResponse
+	94,  // 228: kiloraft.v1.Admin.TransferLeader:output_type -> kiloraft.v1.TransferLeaderResponse
+	83,  // 229: kiloraft.v1.Admin.SetSetting:output_type -> kiloraft.v1.SetSettingResponse
+	74,  // 230: kiloraft.v1.Admin.SetLimit:output_type -> kiloraft.v1.SetLimitResponse
+	76,  // 231: kiloraft.v1.Admin.RemoveLimit:output_type -> kiloraft.v1.RemoveLimitResponse
+	129, // 232: kiloraft.v1.Admin.SetPin:output_type -> kiloraft.v1.SetPinResponse
+	131, // 233: kiloraft.v1.Admin.RemovePin:output_type -> kiloraft.v1.RemovePinResponse
+	115, // 234: kiloraft.v1.Admin.ChangeReplicas:output_type -> kiloraft.v1.OperationResponse
+	115, // 235: kiloraft.v1.Admin.DrainNode:output_type -> kiloraft.v1.OperationResponse
+	115, // 236: kiloraft.v1.Admin.DecommissionNode:output_type -> kiloraft.v1.OperationResponse
+	115, // 237: kiloraft.v1.Admin.CancelOperation:output_type -> kiloraft.v1.OperationResponse
+	120, // 238: kiloraft.v1.Admin.ScatterShards:output_type -> kiloraft.v1.ScatterShardsResponse
+	120, // 239: kiloraft.v1.Admin.ScatterPrefix:output_type -> kiloraft.v1.ScatterShardsResponse
+	85,  // 240: kiloraft.v1.Admin.CheckShard:output_type -> kiloraft.v1.CheckShardResponse
+	135, // 241: kiloraft.v1.Admin.SplitShard:output_type -> kiloraft.v1.SplitShardResponse
+	144, // 242: kiloraft.v1.Admin.MergeShards:output_type -> kiloraft.v1.MergeShardsResponse
+	141, // 243: kiloraft.v1.Admin.MergePrefix:output_type -> kiloraft.v1.MergePrefixResponse
+	146, // 244: kiloraft.v1.Admin.UnsplitShards:output_type -> kiloraft.v1.UnsplitShardsResponse
+	25,  // 245: kiloraft.v1.Admin.AdvanceRevision:output_type -> kiloraft.v1.AdvanceRevisionResponse
+	15,  // 246: kiloraft.v1.Admin.FinalizeUpgrade:output_type -> kiloraft.v1.FinalizeUpgradeResponse
+	153, // 247: kiloraft.v1.Admin.ExportPolicy:output_type -> kiloraft.v1.ExportPolicyResponse
+	158, // 248: kiloraft.v1.Admin.ExportLeases:output_type -> kiloraft.v1.ExportLeasesResponse
+	165, // 249: kiloraft.v1.Admin.GetBackup:output_type -> kiloraft.v1.GetBackupResponse
+	167, // 250: kiloraft.v1.Admin.UpdateBackup:output_type -> kiloraft.v1.UpdateBackupResponse
+	169, // 251: kiloraft.v1.Admin.StopBackup:output_type -> kiloraft.v1.StopBackupResponse
+	173, // 252: kiloraft.v1.Admin.BeginRestore:output_type -> kiloraft.v1.BeginRestoreResponse
+	175, // 253: kiloraft.v1.Admin.GetRestore:output_type -> kiloraft.v1.GetRestoreResponse
+	177, // 254: kiloraft.v1.Admin.UpdateRestore:output_type -> kiloraft.v1.UpdateRestoreResponse
+	160, // 255: kiloraft.v1.Admin.ImportLeases:output_type -> kiloraft.v1.ImportLeasesResponse
+	155, // 256: kiloraft.v1.Admin.ImportPolicy:output_type -> kiloraft.v1.ImportPolicyResponse
+	78,  // 257: kiloraft.v1.Admin.ImportLimits:output_type -> kiloraft.v1.ImportLimitsResponse
+	179, // 258: kiloraft.v1.Admin.EndRestore:output_type -> kiloraft.v1.EndRestoreResponse
+	182, // 259: kiloraft.v1.Admin.PutPrefixRestore:output_type -> kiloraft.v1.PutPrefixRestoreResponse
+	184, // 260: kiloraft.v1.Admin.ListPrefixRestores:output_type -> kiloraft.v1.ListPrefixRestoresResponse
+	186, // 261: kiloraft.v1.Admin.RemovePrefixRestore:output_type -> kiloraft.v1.RemovePrefixRestoreResponse
+	98,  // 262: kiloraft.v1.Peer.Join:output_type -> kiloraft.v1.JoinResponse
+	105, // 263: kiloraft.v1.Peer.NodeReport:output_type -> kiloraft.v1.NodeReportResponse
+	63,  // 264: kiloraft.v1.Peer.NodeHistory:output_type -> kiloraft.v1.NodeHistoryResponse
+	133, // 265: kiloraft.v1.Peer.ChangeMembership:output_type -> kiloraft.v1.ChangeMembershipResponse
+	149, // 266: kiloraft.v1.Peer.SplitShard:output_type -> kiloraft.v1.PeerSplitShardResponse
+	151, // 267: kiloraft.v1.Peer.TransferShard:output_type -> kiloraft.v1.TransferShardResponse
+	3,   // 268: kiloraft.v1.Peer.RefreshPolicy:output_type -> kiloraft.v1.RefreshPolicyResponse
+	5,   // 269: kiloraft.v1.Peer.RefreshLimits:output_type -> kiloraft.v1.RefreshLimitsResponse
+	1,   // 270: kiloraft.v1.Debug.Capture:output_type -> kiloraft.v1.CaptureResponse
+	212, // [212:271] is the sub-list for method output_type
+	153, // [153:212] is the sub-list for method input_type
+	153, // [153:153] is the sub-list for extension type_name
+	153, // [153:153] is the sub-list for extension extendee
+	0,   // [0:153] is the sub-list for field type_name
 }
 
 func init() { file_api_kiloraft_proto_init() }
@@ -15024,15 +15129,15 @@ func file_api_kiloraft_proto_init() {
 	}
 	file_api_kiloraft_proto_msgTypes[21].OneofWrappers = []any{}
 	file_api_kiloraft_proto_msgTypes[22].OneofWrappers = []any{}
-	file_api_kiloraft_proto_msgTypes[36].OneofWrappers = []any{}
-	file_api_kiloraft_proto_msgTypes[72].OneofWrappers = []any{}
+	file_api_kiloraft_proto_msgTypes[37].OneofWrappers = []any{}
+	file_api_kiloraft_proto_msgTypes[73].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_api_kiloraft_proto_rawDesc), len(file_api_kiloraft_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   191,
+			NumMessages:   192,
 			NumExtensions: 0,
 			NumServices:   5,
 		},

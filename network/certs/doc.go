@@ -68,8 +68,9 @@
 // certificates, then remove the old authority. A Source has no revocation lists: a certificate is
 // valid until it expires, or until its authority is removed from ca.crt.
 //
-// Both sides close a connection when the other side's certificate has expired, or no longer verifies after a reload
-// (recheck.go). A port first asks the caller to leave, so that one with a renewed certificate loses no request.
+// Both sides close a connection when a reload removes the authority of the other side's certificate, or revokes it
+// (recheck.go). A port first asks the caller to leave, so that one with a renewed certificate loses no request. An
+// expiry closes no connection, so a Source lists the certificates of its callers that expire soon (connected.go).
 //
 // # Foreign certificates
 //

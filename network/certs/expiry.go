@@ -1,6 +1,6 @@
 package certs
 
-// A certificate stops working when it expires, and also when any authority above it does. Its issuer may be present
+// A certificate fails handshakes when it expires, and also when any authority above it does. Its issuer may be present
 // more than once, as it is after a renewal, and a peer accepts any chain. So the chain that lasts longest counts, and
 // an old authority that remains in a bundle does not.
 
@@ -26,6 +26,8 @@ type Expiry struct {
 	Name        string // its common name, or its subject
 	File        string
 	IsAuthority bool
+	// IsShortLived says that its lifetime is about 90 days at most, so a tool probably renews it.
+	IsShortLived bool
 
 	WarningAt, CriticalAt, At time.Time
 }
@@ -63,18 +65,23 @@ func (b *bundle) trackExpiry(pair tls.Certificate, file string) {
 }
 
 func (b *bundle) addExpiry(c storedCert, isAuthority bool) {
+	if e := expiryOf(c, isAuthority); !slices.Contains(b.expiries, e) {
+		b.expiries = append(b.expiries, e)
+	}
+}
+
+func expiryOf(c storedCert, isAuthority bool) Expiry {
 	lifetime := c.NotAfter.Sub(c.NotBefore)
 	e := Expiry{Name: c.Subject.CommonName, File: c.file, IsAuthority: isAuthority, At: c.NotAfter,
 		WarningAt: c.NotAfter.Add(-warningPeriod), CriticalAt: c.NotAfter.Add(-min(criticalPeriod, lifetime/10))}
+	e.IsShortLived = lifetime <= shortLivedBelow+day // 90 days are a common default, and issuers backdate
 	if lifetime < shortLivedBelow {
 		e.WarningAt = c.NotAfter.Add(-lifetime / 4)
 	}
 	if e.Name == "" {
 		e.Name = c.Subject.String()
 	}
-	if !slices.Contains(b.expiries, e) {
-		b.expiries = append(b.expiries, e)
-	}
+	return e
 }
 
 // longestLivedChain extends a chain as far as the issuers allow. It prefers a chain that ends at a trusted authority.
@@ -118,8 +125,10 @@ func byExpiry(a, b storedCert) int { return a.NotAfter.Compare(b.NotAfter) }
 func (s *Source) Expiries() []Expiry { return s.bundle().expiries }
 
 // Expires returns the earliest of the Expiries.
-func (s *Source) Expires() time.Time {
-	return slices.MinFunc(s.Expiries(), func(a, b Expiry) int { return a.At.Compare(b.At) }).At
+func (s *Source) Expires() time.Time { return s.bundle().expires() }
+
+func (b *bundle) expires() time.Time {
+	return slices.MinFunc(b.expiries, func(a, b Expiry) int { return a.At.Compare(b.At) }).At
 }
 
 // LogExpiry logs the certificates that are due for a warning. A node calls it periodically. It repeats a line after a
@@ -139,7 +148,7 @@ func (s *Source) logExpiryLocked() {
 		attributes := []any{"file", e.File, "name", e.Name, "authority", e.IsAuthority, "until", e.At}
 		switch {
 		case now.After(e.At):
-			s.log.Error("a certificate has expired; connections that depend on it fail until you renew it", attributes...)
+			s.log.Error("a certificate has expired; new connections that depend on it fail until you renew it", attributes...)
 		case !now.Before(e.WarningAt):
 			s.log.Warn("a certificate expires soon", attributes...)
 			pause = min(pause, e.At.Sub(e.WarningAt)/10, e.At.Sub(now))

@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"crypto/x509"
 	"log/slog"
-	"os"
 	"slices"
 	"testing"
 	"time"
@@ -21,10 +20,15 @@ func authorityUntil(t *testing.T, name string, end time.Time) *certstest.Certifi
 
 // renewed returns a self-signed authority with the key of a, which was made a year ago.
 func renewed(t *testing.T, a *certstest.Certificate, end time.Time) *certstest.Certificate {
-	template, c := *a.Pair.Leaf, *a
+	template := *a.Pair.Leaf
 	template.NotBefore, template.NotAfter = inDays(-365), end
-	key := a.Pair.PrivateKey.(crypto.Signer)
-	der, err := x509.CreateCertificate(rand.Reader, &template, &template, key.Public(), key)
+	return signedAgain(t, a, &template)
+}
+
+// signedAgain returns a self-signed authority with the key of a.
+func signedAgain(t *testing.T, a *certstest.Certificate, template *x509.Certificate) *certstest.Certificate {
+	c, key := *a, a.Pair.PrivateKey.(crypto.Signer)
+	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	ok(t, err)
 	c.Pair.Leaf, err = x509.ParseCertificate(der)
 	ok(t, err)
@@ -97,10 +101,12 @@ func TestOnlyALoneMemberStartsWithAnExpiredCertificate(t *testing.T) {
 	cfg.Alone = true
 	s, err := OpenPeer(cfg, log.logger())
 	ok(t, err)
-	ok(t, os.Chtimes(leaf.CertFile, time.Time{}, inDays(1)))
+	other := ca.Issue("peer", certstest.Options{Server: true, NotAfter: time.Now().Add(-time.Second)})
+	writeTo(t, leaf.CertFile, other.CertFile)
+	writeTo(t, leaf.KeyFile, other.KeyFile)
 	s.Reload()
 	s.Identity()
 	if log.count("has expired") != 1 || log.count("new certificates are invalid") != 1 {
-		t.Error("the start did not log the expiry, or a reload has accepted it")
+		t.Error("the start did not log the expiry, or a reload has accepted another expired certificate")
 	}
 }

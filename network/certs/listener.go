@@ -242,7 +242,7 @@ func (h tlsHandshaker) handshake(ctx context.Context, raw net.Conn) (net.Conn, s
 	if b.peers != nil {
 		b.restrictToMembers(ctx, dnscache.System(h.source.log), config, raw.RemoteAddr())
 	}
-	rechecked := &recheckedConn{Conn: raw, source: h.source, ownUntil: b.cert.Leaf.NotAfter}
+	rechecked := &recheckedConn{Conn: raw, source: h.source}
 	conn, protocol, err := acceptTLS(ctx, rechecked, b, config)
 	if protocol == vouchedProtocol {
 		return h.acceptVouched(ctx, b, vouchedConn{conn, rechecked})

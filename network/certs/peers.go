@@ -34,7 +34,7 @@ type PeerConfig struct {
 	// AnyAddress accepts a caller whose certificate names hosts, but not the one that it calls from.
 	AnyAddress bool
 	// Alone says that the flags list no other member. Nothing may be using the certificate then, so the member starts
-	// even if it has expired. A reload still rejects such a certificate.
+	// even if it has expired. A reload still rejects any other expired certificate.
 	Alone bool
 
 	clients *ForeignPort // see SetClientPort

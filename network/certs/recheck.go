@@ -1,14 +1,18 @@
 package certs
 
-// A handshake proves only that a certificate was valid at that time, and a connection may last for months.
+// A handshake proves only that a certificate was trusted at that time, and a connection may last for months.
 //
-// Invariant: a connection ends within checkEvery + leaveTimeout after the other side's certificate has stopped verifying
-// with the Source's current files and clock.
+// Invariant: a connection ends within checkEvery + leaveTimeout after the Source's files have stopped trusting the
+// other side's certificate, because they lack its authority or revoke it. The passing of time ends no connection.
 //
-// Most such connections are innocent: their owner has renewed its certificate since the handshake. So a caller is first
-// asked to leave (leave.go), and has leaveTimeout to finish its requests while it sends new ones on a new connection.
+// An expiry is nobody's decision, and usually means that a renewal was forgotten. To end connections then would stop a
+// whole cluster at once, so only handshakes check dates, as in etcd.
+//
+// Most connections that lose their authority are innocent: their owner has a new certificate by then. So a caller is
+// first asked to leave (leave.go), and has leaveTimeout to finish its requests while it opens a new connection.
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
@@ -28,20 +32,19 @@ type recheckedConn struct {
 	net.Conn
 	source *Source
 
-	leaving  atomic.Bool
-	goAway   atomic.Pointer[goAwayConn] // nil unless gRPC's server has the connection
-	ownUntil time.Time                  // when this side's certificate expires, if the other side rechecks it
+	leaving atomic.Bool
+	goAway  atomic.Pointer[goAwayConn] // nil unless gRPC's server has the connection
 
-	// These belong to Source.recheck once the connection is added.
+	// Once the connection is added, only Source.recheck changes verdict, under openConns.mu.
 	chain   []*x509.Certificate // as the other side has shown it
 	usage   x509.ExtKeyUsage
 	verdict verdict
 }
 
-// verdict is the result of a verification. It holds for one bundle, and until a time.
+// verdict is the result of a verification. It holds for one bundle.
 type verdict struct {
 	bundle  *bundle
-	until   time.Time
+	expiry  Expiry // when a new handshake with the certificate would fail; only without a problem
 	problem string // "": the certificate is valid
 }
 
@@ -59,7 +62,7 @@ func (c *recheckedConn) verified(state tls.ConnectionState, b *bundle, usage x50
 		return
 	}
 	c.chain, c.usage = state.PeerCertificates, usage
-	c.verdict = verdict{bundle: b, until: validUntil(state.VerifiedChains)}
+	c.verdict = verdict{bundle: b, expiry: expiryOfChains(state.VerifiedChains)}
 	open := &c.source.open
 	open.mu.Lock()
 	defer open.mu.Unlock()
@@ -91,6 +94,21 @@ func (o *openConns) list() []*recheckedConn {
 	return slices.Collect(maps.Keys(o.all))
 }
 
+// each calls a function that does not block for each connection.
+func (o *openConns) each(call func(*recheckedConn)) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for c := range o.all {
+		call(c)
+	}
+}
+
+func (o *openConns) setVerdict(c *recheckedConn, v verdict) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	c.verdict = v
+}
+
 // recheckPeriodically ends with the last connection, so a Source needs no Close.
 func (s *Source) recheckPeriodically() {
 	s.recheck()
@@ -101,33 +119,35 @@ func (s *Source) recheckPeriodically() {
 	}
 }
 
-// recheck ends the connections whose certificates are no longer valid. It verifies a chain only after a reload or an
-// expiry, and once for all connections that have shown it.
+// recheck ends the connections whose certificates are no longer trusted. It verifies a chain only after a reload, and
+// once for all connections that have shown it.
 func (s *Source) recheck() {
 	conns := s.open.list()
 	if len(conns) == 0 {
 		return
 	}
-	b, now := s.bundle(), s.now()
+	b := s.bundle()
 	verdicts := map[string]verdict{}
 	var ended []*recheckedConn
 	for _, c := range conns {
-		if c.verdict.bundle != b || now.After(c.verdict.until) {
-			key := c.chainKey()
-			if _, known := verdicts[key]; !known {
-				verdicts[key] = b.verify(c.chain, c.usage, now)
-			}
-			c.verdict = verdicts[key]
+		if c.verdict.bundle == b {
+			continue
 		}
-		switch {
-		case c.verdict.problem != "":
-			ended = append(ended, c)
-			s.open.remove(c)
-			c.askToLeave()
-			time.AfterFunc(leaveTimeout, func() { _ = c.Close() })
-		case !c.ownUntil.IsZero() && now.After(c.ownUntil) && now.Before(b.cert.Leaf.NotAfter):
-			c.askToLeave() // the caller is about to close it, and cannot stop its own requests first
+		key := c.chainKey()
+		v, known := verdicts[key]
+		if !known {
+			v = b.verify(c.chain, c.usage)
+			verdicts[key] = v
 		}
+		if v.problem == "" {
+			s.open.setVerdict(c, v)
+			continue
+		}
+		s.open.remove(c)
+		c.verdict = v
+		ended = append(ended, c)
+		c.askToLeave()
+		time.AfterFunc(leaveTimeout, func() { _ = c.Close() })
 	}
 	if len(ended) > 0 {
 		s.log.Info("closing connections whose certificates are no longer valid; those with renewed ones will reconnect",
@@ -144,27 +164,52 @@ func (c *recheckedConn) chainKey() string {
 	return string(key)
 }
 
-// verify repeats those checks of a handshake that depend on the files or the time.
-func (b *bundle) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, now time.Time) verdict {
-	leaf := chain[0]
-	chains, err := leaf.Verify(x509.VerifyOptions{Roots: b.roots, Intermediates: poolOf(chain[1:]), CurrentTime: now,
-		KeyUsages: []x509.ExtKeyUsage{usage}})
-	v := verdict{bundle: b, until: validUntil(chains)}
-	if err != nil {
-		v.problem = fmt.Sprintf("the certificate of %v %s", IdentityOf(leaf), problemOf(err, leaf, now))
-	} else if err := b.revoked.check(chains); err != nil {
-		v.problem = err.Error()
+// verify repeats those checks of a handshake that depend on the files, and ignores all dates.
+//
+// Package x509 always checks dates, so it gets copies of the certificates that are valid now. To pass it the time of
+// the handshake instead would reject an authority that has been renewed with the same key since then.
+func (b *bundle) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage) verdict {
+	now, originals := time.Now(), map[*x509.Certificate]*x509.Certificate{}
+	validNow := func(c *x509.Certificate) *x509.Certificate {
+		undated := *c
+		undated.NotBefore, undated.NotAfter = now, now
+		originals[&undated] = c
+		return &undated
 	}
-	return v
-}
-
-// validUntil returns when the last of the chains expires.
-func validUntil(chains [][]*x509.Certificate) (until time.Time) {
-	for _, chain := range chains {
-		first := slices.MinFunc(chain, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
-		if first.NotAfter.After(until) {
-			until = first.NotAfter
+	options := x509.VerifyOptions{Intermediates: x509.NewCertPool(), CurrentTime: now,
+		KeyUsages: []x509.ExtKeyUsage{usage}}
+	for _, c := range chain[1:] {
+		options.Intermediates.AddCert(validNow(c))
+	}
+	if b.roots != nil {
+		options.Roots = x509.NewCertPool()
+		for _, c := range b.authorities {
+			options.Roots.AddCert(validNow(c.Certificate))
 		}
 	}
-	return until
+	leaf := chain[0]
+	chains, err := validNow(leaf).Verify(options)
+	if err != nil {
+		return verdict{problem: fmt.Sprintf("the certificate of %v %s", IdentityOf(leaf), problemOf(err, leaf, now))}
+	}
+	if err := b.revoked.check(chains); err != nil {
+		return verdict{problem: err.Error()}
+	}
+	for _, verified := range chains {
+		for i, c := range verified {
+			verified[i] = cmp.Or(originals[c], c)
+		}
+	}
+	return verdict{bundle: b, expiry: expiryOfChains(chains)}
+}
+
+// expiryOfChains describes the certificate that expires first in the verified chain that lasts longest.
+func expiryOfChains(chains [][]*x509.Certificate) (last Expiry) {
+	for _, chain := range chains {
+		first := slices.MinFunc(chain, func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })
+		if first.NotAfter.After(last.At) {
+			last = expiryOf(storedCert{Certificate: first}, first != chain[0])
+		}
+	}
+	return last
 }

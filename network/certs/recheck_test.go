@@ -3,7 +3,6 @@ package certs
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"io"
 	"net"
 	"os"
@@ -76,7 +75,7 @@ func awaitEnd(t *testing.T, ended <-chan struct{}) {
 func TestPortEndsOnlyConnectionsThatNoLongerVerify(t *testing.T) {
 	cputest.Long(t)
 	t.Parallel()
-	for _, cause := range []string{"is not signed by", "is revoked", "expired on"} {
+	for _, cause := range []string{"is not signed by", "is revoked"} {
 		t.Run(cause, func(t *testing.T) {
 			t.Parallel()
 			oldCA, newCA, dir := certstest.NewAuthority(t, "old"), certstest.NewAuthority(t, "new"), t.TempDir()
@@ -87,15 +86,13 @@ func TestPortEndsOnlyConnectionsThatNoLongerVerify(t *testing.T) {
 			ok(t, os.WriteFile(cfg.RevocationsFile, oldCA.Revoke(oldCA.Issue("other", certstest.Options{})), 0o600))
 			port, err := OpenForeignPort(cfg, log.logger())
 			ok(t, err)
-			var ahead atomic.Int64
-			port.source.now = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
 			l := port.Listen(listenLoopback(t), log.logger())
 			server := grpc.NewServer(grpc.Creds(ForeignServerCredentials()))
 			healthpb.RegisterHealthServer(server, slowHealth{health.NewServer()})
 			go func() { _ = server.Serve(l) }()
 			defer server.Stop()
 
-			old := oldCA.Issue("old", certstest.Options{NotAfter: time.Now().Add(5 * time.Minute)})
+			old := oldCA.Issue("old", certstest.Options{})
 			renewed := newCA.Issue("new", certstest.Options{})
 			var present atomic.Pointer[certstest.Certificate]
 			present.Store(old)
@@ -108,8 +105,6 @@ func TestPortEndsOnlyConnectionsThatNoLongerVerify(t *testing.T) {
 			case "is revoked":
 				ok(t, os.WriteFile(cfg.RevocationsFile, oldCA.Revoke(old), 0o600))
 				port.source.Reload() // the file may have its old size and time
-			default:
-				ahead.Store(int64(6 * time.Minute))
 			}
 
 			calling, stop := context.WithCancel(t.Context())
@@ -169,24 +164,6 @@ func TestEitherNodeEndsAConnectionToARemovedAuthority(t *testing.T) {
 				t.Error("the source keeps a closed connection")
 			}
 		})
-	}
-}
-
-func TestCallerIsAskedToLeaveWhenTheNodesOldCertificateExpires(t *testing.T) {
-	dir := makeCerts(t)
-	forge(t, dir, nodeName, Node, []string{"127.0.0.1"}, func(*x509.Certificate) {}) // for an hour
-	s, clock, _ := openWithFakeClock(t, dir)
-	b := s.bundle()
-	c := &recheckedConn{source: s, ownUntil: b.cert.Leaf.NotAfter, verdict: verdict{bundle: b}, usage: x509.ExtKeyUsageAny}
-	renew(t, dir, "127.0.0.1")
-	s.Reload()
-	c.chain, s.open.all = []*x509.Certificate{s.bundle().cert.Leaf}, map[*recheckedConn]struct{}{c: {}}
-	if s.recheck(); c.leaving.Load() {
-		t.Error("a renewal disturbs a connection")
-	}
-	clock.t = clock.t.Add(2 * time.Hour)
-	if s.recheck(); !c.leaving.Load() || len(s.open.list()) != 1 {
-		t.Error("the caller should be asked to leave, and keep its connection")
 	}
 }
 

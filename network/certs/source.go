@@ -115,7 +115,7 @@ func (s *Source) bundle() *bundle {
 	if slices.Equal(found, s.stamps) {
 		return s.current
 	}
-	b, err := s.load(now)
+	b, err := s.reloadLocked(now)
 	switch {
 	case err == nil:
 		s.current, s.stamps, s.failed = b, found, nil
@@ -127,6 +127,18 @@ func (s *Source) bundle() *bundle {
 		s.log.Error("the new certificates are invalid; continuing to use the old ones", "err", err)
 	}
 	return s.current
+}
+
+// reloadLocked loads the files. It accepts an expired certificate if that is the one in use. Connections outlast it,
+// and the files may have changed to revoke one of them or to remove its authority.
+func (s *Source) reloadLocked(now time.Time) (*bundle, error) {
+	b, err := s.load(now)
+	if expired := s.current.expires(); err != nil && now.After(expired) {
+		if b, err := s.load(expired); err == nil && b.cert.Leaf.Equal(s.current.cert.Leaf) {
+			return b, nil
+		}
+	}
+	return b, err
 }
 
 // readStamps returns the stamps of all files.

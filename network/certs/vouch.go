@@ -54,7 +54,7 @@ func (h tlsHandshaker) acceptVouched(ctx context.Context, b *bundle, relay vouch
 	protocols := slices.DeleteFunc(slices.Clone(h.protocols), func(p string) bool { return p == vouchedProtocol })
 	config := b.serverConfig(tls.RequireAndVerifyClientCert, protocols)
 	config.VerifyConnection = b.checkMember
-	rechecked := &recheckedConn{Conn: relay, source: h.source, ownUntil: b.cert.Leaf.NotAfter}
+	rechecked := &recheckedConn{Conn: relay, source: h.source}
 	conn, protocol, err := acceptTLS(ctx, rechecked, b, config)
 	if err != nil {
 		h.source.open.remove(relay.raw) // the Listener closes only the socket

@@ -39,6 +39,7 @@ var rules = []rule{
 	checkRefusals,
 	eachLiveNode(checkSetAside),
 	checkCertificates,
+	checkClientCertificates,
 	eachLiveNode(checkSharedAuthority),
 	eachLiveNode(checkLoneFounder),
 	eachLiveNode(checkDiskLatency),

@@ -125,6 +125,21 @@ func TestChecks(t *testing.T) {
 			silent(f, true)
 			node(f, 1).Gauges["member_founds_if_wiped"], f.now.ClusterId = 0, []byte{0: 0x5f, 6: 0x81, 15: 0}
 		}, []string{`warning node 3|etcdctl member remove 5f00000000000003`}},
+		{"a dead member at cluster version 16", func(f *clusterState) {
+			silent(f, true)
+			node(f, 1).Gauges["member_founds_if_wiped"], f.now.ClusterId = 0, []byte{0: 0x5f, 6: 0x81, 15: 0}
+			for _, n := range f.now.NodeInfos[:2] {
+				n.ClusterVersions = &pb.ClusterVersions{Newest: 16, Minimum: 16, Active: 16}
+			}
+		}, []string{`warning node 3|etcdctl member remove 15f00000000003`}},
+		{"certificates of clients", func(f *clusterState) {
+			billing := &pb.ExpiringClient{Name: "billing", ExpiryUnix: int64(f.nowUnix) + 2*86400, Connections: 2,
+				Address: "10.0.0.7:1"}
+			rotated := &pb.ExpiringClient{Name: "app", ShortLived: true, Connections: 1, Address: "10.0.0.8:1"}
+			node(f, 1).ExpiringClients = []*pb.ExpiringClient{billing, rotated}
+			node(f, 2).ExpiringClients = []*pb.ExpiringClient{billing}
+		}, []string{`warning cluster|"billing" expires in 2d|4 connections, including one from 10.0.0.7:1|renew`,
+			`note cluster|"app" has expired (1 connection, from 10.0.0.8:1)`}},
 		{"a store that is being replaced", func(f *clusterState) { silent(f, true); node(f, 2).Address = "n3:1" },
 			[]string{"warning node 3|restart it with its existing store"}},
 		{"a replaced store", func(f *clusterState) {
