@@ -25,8 +25,8 @@ const maxDuration = 30 * 24 * time.Hour
 func (p Properties) Apply(name string, c *bench.Config) error {
 	r := &reader{unread: maps.Clone(p), ignored: map[string]string{}}
 	c.Workload, c.Core = bench.YCSB, bench.Core{Name: name, Ignored: r.ignored}
-	if class, ok := r.take("workload"); ok && !strings.HasSuffix("."+class, ".CoreWorkload") {
-		r.fail("workload", class, "must be site.ycsb.workloads.CoreWorkload")
+	if class, ok := r.take("workload"); ok && !isCore(class) {
+		r.fail("workload", class, "must be core or site.ycsb.workloads.CoreWorkload")
 	}
 	r.readMix(c)
 	r.readDistribution(c)
@@ -40,6 +40,11 @@ func (p Properties) Apply(name string, c *bench.Config) error {
 		r.ignored[name] = "the benchmark has no such property"
 	}
 	return r.err
+}
+
+// isCore reports whether class names the core workload, as go-ycsb or any version of YCSB does.
+func isCore(class string) bool {
+	return strings.EqualFold(class, "core") || strings.HasSuffix("."+class, ".CoreWorkload")
 }
 
 // reader takes properties, so that the unknown ones are left. A wrong one reads as its default.
@@ -164,8 +169,12 @@ func (r *reader) number(name string, unset, least, most float64) float64 {
 	if !ok {
 		return unset
 	}
-	n, err := input.ParseNumber(value)
-	if err != nil || n < least || n > most {
+	// YCSB reads a point as the decimal point, so 1.000 is 1. Package input rejects that as ambiguous.
+	n, err := strconv.ParseFloat(value, 64)
+	if err != nil {
+		n, err = input.ParseNumber(value)
+	}
+	if err != nil || math.IsNaN(n) || n < least || n > most {
 		decimal := func(v float64) string { return strconv.FormatFloat(v, 'f', -1, 64) }
 		r.fail(name, value, fmt.Sprintf("must be a number like 0.5, from %s to %s", decimal(least), decimal(most)))
 		return unset

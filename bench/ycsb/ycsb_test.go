@@ -60,11 +60,19 @@ func TestFormsOfAFile(t *testing.T) {
 		"# a\\\n  ! M\xfcller ${x\n\n" + plain, "recordcount=1\n\ufeff# joined\n\ufeff" + plain,
 		"  recordcount : 5,000\nreadproportion .5\nrequestdistribution\t=\t\"Latest\"\n",
 		strings.ReplaceAll(plain, "\n", "\r"), continued, strings.ReplaceAll(continued, "\n", "\r\n"),
+		plain + "workload=core\n", plain + "readproportion=0.500\nexponential.percentile=95.000\n",
 		plain + "workload=com.yahoo.ycsb.workloads.CoreWorkload\nreadallfields=TRUE\ninsertstart=0\ninsertcount=5000\n",
 	} {
 		if got, err := apply(file); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%q: %+v: %v", file, got, err)
 		}
+	}
+}
+
+func TestAPointInAProportionIsTheDecimalPoint(t *testing.T) {
+	c, err := apply("readproportion=1.000\nupdateproportion=0.000\nscanproportion=0.250\nhotspotopnfraction=1.000")
+	if err != nil || c.Mix != (bench.Mix{bench.OpGet: 1, bench.OpScan: 0.25}) || c.Core.HotOps != 1 {
+		t.Errorf("%+v: %v", c, err)
 	}
 }
 
@@ -120,6 +128,7 @@ func TestWrongFiles(t *testing.T) {
 		"readproportion=-1":                    "readproportion",
 		"readproportion=0.5 # half":            "a comment needs a line of its own",
 		"readproportion=0\nupdateproportion=0": "all other proportions",
+		"recordcount=1.000":                    "recordcount",
 		"recordcount=":                         "recordcount",
 		"requestdistribution=normal":           "latest",
 		"fieldlengthdistribution=histogram":    "fieldlengthdistribution",
