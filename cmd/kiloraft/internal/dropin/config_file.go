@@ -153,11 +153,12 @@ func (f *fileReader) readKey(section, key string, value *yaml.Node) error {
 // duration in nanoseconds.
 func textOf(d definition, value *yaml.Node) (string, error) {
 	var n uint64
-	switch isNumber := (value.Tag == "!!int" || value.Tag == "!!float") && value.Decode(&n) == nil; {
-	case isNumber && d.number:
+	var nanoseconds int64
+	switch isNumber := value.Tag == "!!int" || value.Tag == "!!float"; {
+	case isNumber && d.number && value.Decode(&n) == nil:
 		return strconv.FormatUint(n, 10), nil
-	case isNumber && d.duration:
-		return time.Duration(n).String(), nil
+	case isNumber && d.duration && value.Decode(&nanoseconds) == nil:
+		return time.Duration(nanoseconds).String(), nil
 	}
 	return cli.FlagTextOf(value)
 }

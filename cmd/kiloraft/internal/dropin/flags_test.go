@@ -12,6 +12,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/etcd/datadir"
 	"github.com/kiloraft/kiloraft/etcd/member"
+	"github.com/kiloraft/kiloraft/server/tracing"
 )
 
 func translate(args string, environment ...string) (*Node, error) {
@@ -318,7 +319,7 @@ func TestKeepaliveFlags(t *testing.T) {
 		"":                            "0s 0s 0s 0",
 		"--min-time=1s":               "1s 0s 0s 0",
 		"--min-time=1m":               "5s 0s 0s 0",
-		"--min-time=soon":             "0s 0s 0s 1",
+		"--min-time=-1s":              "0s 0s 0s 1",
 		"--interval=10s --timeout=3s": "0s 10s 3s 0",
 		"--interval=1m":               "0s 20s 1m0s 0",
 		"--timeout=20s":               "0s 20s 2h0m0s 0",
@@ -330,5 +331,31 @@ func TestKeepaliveFlags(t *testing.T) {
 		if got := fmt.Sprint(m.ClientPingMin, m.PingIdle, m.PingTimeout, len(n.Warnings)); got != want {
 			t.Errorf("%s: got %s, want %s", args, got, want)
 		}
+	}
+}
+
+func TestOnlyValuesThatEtcdAcceptsAreWarnings(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if err := os.WriteFile("etcd.yml", []byte("grpc-keepalive-interval: -1\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	const enable, rate = "--enable-distributed-tracing ", "--distributed-tracing-sampling-rate"
+	for _, args := range []string{"--warning-apply-duration=100", "--warning-unary-request-duration=soon",
+		"--grpc-keepalive-min-time=5", "--grpc-keepalive-interval=1d", "--grpc-keepalive-timeout=x",
+		rate + "=0.5", enable + rate + "=-1", enable + rate + "=1000001"} {
+		name, _, _ := strings.Cut(strings.TrimPrefix(args, enable), "=")
+		if _, err := translate(args); err == nil || !strings.Contains(err.Error(), name) {
+			t.Errorf("%s: %v", args, err)
+		}
+	}
+	for args, warnings := range map[string]int{"--warning-apply-duration=-1s": 1, "--config-file=etcd.yml": 1,
+		enable + "--distributed-tracing-address=https://localhost:4317": 1, rate + "=-1": 0} {
+		if n := start(t, args); len(n.Warnings) != warnings || n.Config.Tracing.Enabled {
+			t.Errorf("%s: %q, %+v", args, n.Warnings, n.Config.Tracing)
+		}
+	}
+	want := tracing.Config{Enabled: true, Address: "localhost:1", Service: "etcd", SamplingRate: 5}
+	if got := start(t, enable+rate+"=5 --distributed-tracing-address=localhost:1").Config.Tracing; got != want {
+		t.Errorf("got %+v, want %+v", got, want)
 	}
 }

@@ -2,6 +2,7 @@ package dropin
 
 import (
 	"cmp"
+	"errors"
 	"time"
 )
 
@@ -17,17 +18,22 @@ const (
 
 // keepalive configures the pings on the client port. An unresponsive client is disconnected as late as by etcd, even if
 // it is pinged sooner. A minimum above the default is not enforced, because that could only disconnect working clients.
-func (f *Flags) keepalive(n *Node) {
+func (f *Flags) keepalive(n *Node) error {
+	minTime, minTimeErr := f.optionalDuration(n, "grpc-keepalive-min-time")
+	interval, intervalErr := f.optionalDuration(n, "grpc-keepalive-interval")
+	timeout, timeoutErr := f.optionalDuration(n, "grpc-keepalive-timeout")
+	if err := errors.Join(minTimeErr, intervalErr, timeoutErr); err != nil {
+		return err
+	}
 	m := n.Config.Member
-	m.ClientPingMin = min(f.optionalDuration(n, "grpc-keepalive-min-time"), keepaliveMinTime)
-	interval := f.optionalDuration(n, "grpc-keepalive-interval")
-	timeout := f.optionalDuration(n, "grpc-keepalive-timeout")
+	m.ClientPingMin = min(minTime, keepaliveMinTime)
 	isDisabled := (interval == 0 && f.Given("grpc-keepalive-interval")) ||
 		(timeout == 0 && f.Given("grpc-keepalive-timeout"))
 	if isDisabled || (interval == 0 && timeout == 0) {
-		return
+		return nil
 	}
 	interval = cmp.Or(interval, keepaliveInterval)
 	m.PingIdle = min(interval, pingIdleMax)
 	m.PingTimeout = interval - m.PingIdle + cmp.Or(timeout, keepaliveTimeout)
+	return nil
 }

@@ -67,10 +67,9 @@ func (f *Flags) translate(ctx context.Context, n *Node, log *slog.Logger) (err e
 	}
 	c.Member.DataDir = string(n.dir)
 	c.Store, c.AuditLog = n.dir.Store(), f.Text("audit-log")
-	f.diagnosis(n)
-	f.keepalive(n)
 	c.Member.Settings, err = f.settings()
-	return errors.Join(err, f.history(c.Member), f.electionTimeout(n), f.limits(n), f.peerPort(n), f.clientPort(n))
+	return errors.Join(err, f.diagnosis(n), f.keepalive(n), f.history(c.Member), f.electionTimeout(n), f.limits(n),
+		f.peerPort(n), f.clientPort(n))
 }
 
 // electionTimeout accepts every number, because members have always started with any value of this flag.
