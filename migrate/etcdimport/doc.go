@@ -4,8 +4,8 @@
 //	2  read all keys at one revision into a temporary file, and check them against the limits
 //	3  write the users and the first copy, in bulk or by puts; keep the leases alive              leases.go
 //	4  repeat the source's writes and changes of users, until the caller says to finish           follow.go, batch.go
-//	5  apply all up to the source's revision of that moment; write the users again if they have changed
-//	   renew every lease a last time
+//	5  apply all up to the source's revision of that moment, and wait until its last write is old  missed.go
+//	   write the users again if they have changed; renew every lease a last time
 //
 // A member's database is first compared with its log (snapshot.go), and keys of the API v2 are refused (v2.go).
 //

@@ -247,11 +247,16 @@ func (s *running) leaseTTL(ctx context.Context, id int64) (int64, error) {
 
 // watch passes the events from a revision on to deliver, whole revisions at a time. It returns why it has ended.
 func (s *running) watch(ctx context.Context, start int64, deliver func(*pb.WatchResponse) error) error {
+	return s.watchWith(ctx, &pb.WatchCreateRequest{Key: allKeys, RangeEnd: allKeys, StartRevision: start}, deliver)
+}
+
+func (s *running) watchWith(
+	ctx context.Context, create *pb.WatchCreateRequest, deliver func(*pb.WatchResponse) error,
+) error {
 	stream, err := pb.NewWatchClient(s.conn).Watch(clientv3.WithRequireLeader(ctx), grpc.MaxCallRecvMsgSize(math.MaxInt32))
 	if err != nil {
 		return sourceError(ctx, err)
 	}
-	create := &pb.WatchCreateRequest{Key: allKeys, RangeEnd: allKeys, StartRevision: start}
 	_ = stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}}) // Recv returns the error
 	for {
 		r, err := stream.Recv()

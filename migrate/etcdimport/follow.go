@@ -49,17 +49,19 @@ func FromEtcd(ctx context.Context, cfg Config, e Etcd, finish <-chan struct{}) (
 	if !cfg.SkipV2Keys && ServesV2Keys(ctx, e) {
 		return Result{}, ErrV2Keys
 	}
+	return fromRunning(ctx, cfg, s, finish)
+}
+
+func fromRunning(ctx context.Context, cfg Config, s *running, finish <-chan struct{}) (Result, error) {
+	f := &follower{etcd: s, finish: finish}
 	result, err := run(ctx, cfg, s, func(m *importer, ctx context.Context) error {
-		return (&follower{importer: m, etcd: s, finish: finish}).run(ctx)
+		f.importer = m
+		return f.run(ctx)
 	})
-	if err != nil {
-		return result, err
+	if err == nil {
+		s.findLateWrites(ctx, &result, f.finishRevision)
 	}
-	if newest, err := s.revision(ctx); err == nil { // the import is complete without it
-		result.Missed = max(newest-result.SourceRevision, 0)
-		result.ClientsWrote = result.Missed > 0 && !s.onlyExpiries(ctx, result.SourceRevision, newest)
-	}
-	return result, nil
+	return result, err
 }
 
 // follower is an import from a running etcd.
@@ -72,6 +74,11 @@ type follower struct {
 	// For checkHistory:
 	log     LogPosition // at the beginning
 	lastPut *mvccpb.KeyValue
+
+	// For awaitQuiet:
+	changedAt      time.Time // is not before the source's write of Result.SourceRevision
+	finishRevision int64     // the source's newest one when the import began to finish; 0: it has not
+	quietAt        time.Time // the end of the quiet period after that revision
 }
 
 func (f *follower) finishing() bool {
@@ -98,7 +105,7 @@ func (f *follower) run(ctx context.Context) error {
 		}
 		switch {
 		case err == nil && needsCopy:
-			needsCopy = false
+			needsCopy, f.changedAt = false, time.Now()
 		case errors.Is(err, errCompacted):
 			if f.copies++; f.copies == copiesMax {
 				return fmt.Errorf("%w, %d times in a row; make it compact less often, import a snapshot, "+
@@ -127,13 +134,16 @@ func (f *follower) follow(ctx context.Context) error {
 		if err := f.syncUsers(ctx); err != nil {
 			return err
 		}
-		if err := f.catchUp(ctx, events); err != nil || last {
+		if err := f.catchUp(ctx, events); err != nil {
 			return err
+		}
+		if last {
+			return f.awaitQuiet(ctx, events)
 		}
 		if err := f.leases.sync(ctx); err != nil {
 			return err
 		}
-		if err := f.applyUntilPoll(ctx, events); err != nil {
+		if err := f.applyFor(ctx, events, pollInterval, f.finish); err != nil {
 			return err
 		}
 	}
@@ -170,12 +180,13 @@ func (f *follower) catchUp(ctx context.Context, events *feed) error {
 	return nil
 }
 
-func (f *follower) applyUntilPoll(ctx context.Context, events *feed) error {
-	for poll := time.After(pollInterval); ; {
+// applyFor applies events until d has passed, or stop is closed.
+func (f *follower) applyFor(ctx context.Context, events *feed, d time.Duration, stop <-chan struct{}) error {
+	for poll := time.After(d); ; {
 		select {
 		case <-poll:
 			return nil
-		case <-f.finish:
+		case <-stop:
 			return nil
 		case r := <-events.responses:
 			if err := f.apply(ctx, events, r); err != nil {
@@ -220,7 +231,7 @@ func (f *follower) apply(ctx context.Context, events *feed, r *pb.WatchResponse)
 	if last.Type == mvccpb.Event_PUT {
 		f.lastPut = last.Kv
 	}
-	f.result.SourceRevision = last.Kv.ModRevision
+	f.result.SourceRevision, f.changedAt = last.Kv.ModRevision, time.Now()
 	f.result.Changes += int64(len(all))
 	return nil
 }

@@ -45,6 +45,9 @@ type Config struct {
 	SkipUnsupported bool // warn of an ErrUnsupported, and leave the key out
 	AllowTies       bool // keys that are created one after the other may share a batch, and thereby a create revision
 
+	// QuietPeriod is for how long a running source must have had no write of a client before the import ends.
+	QuietPeriod time.Duration
+
 	Chosen   func(Way)      // is called before the first copy is written
 	Progress func(Progress) // is called often, and must be fast
 	Warn     func(text string)
@@ -54,13 +57,14 @@ type Config struct {
 type Phase int
 
 const (
-	Reading      Phase = iota // the keys of the source
-	Writing                   // them to the target
-	CatchingUp                // with the writes since
-	CaughtUp                  // and following
-	ReadingUsers              // before Reading, and when they have changed
-	WritingUsers              // before Writing, and when they have changed
-	Loading                   // in bulk, before and after Writing
+	Reading       Phase = iota // the keys of the source
+	Writing                    // them to the target
+	CatchingUp                 // with the writes since
+	CaughtUp                   // and following
+	ReadingUsers               // before Reading, and when they have changed
+	WritingUsers               // before Writing, and when they have changed
+	Loading                    // in bulk, before and after Writing
+	AwaitingQuiet              // after the finish, for the rest of Config.QuietPeriod
 )
 
 // Progress says how far an import has come.
@@ -84,8 +88,8 @@ type Result struct {
 	Changes        int64           // puts and deletes that were followed
 	Leases         int             // at the end
 	Skipped        int64           // writes of keys
-	Missed         int64           // revisions that the source wrote while the import finished
-	ClientsWrote   bool            // those revisions may hold more than the expiry of leases
+	Missed         int64           // revisions of the source above SourceRevision
+	ClientsWrote   bool            // the revisions since the finish may hold more than the expiry of leases
 
 	Users, Roles int
 	UsersSkipped bool // by Config.SkipUsers

@@ -1,9 +1,12 @@
 package etcdimport
 
 import (
+	"sync"
 	"testing"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
@@ -45,5 +48,51 @@ func TestOnlyExpiriesMayBeMissed(t *testing.T) {
 		if got := source.onlyExpiries(ctx, int64(imported), newest); got != (after == "nothing") {
 			t.Errorf("the end of a lease, and %s: %v", after, got)
 		}
+	}
+}
+
+func TestAnImportEndsOnlyAfterAQuietPeriod(t *testing.T) {
+	for name, c := range map[string]struct {
+		period       time.Duration
+		clientWrites bool // when the import has begun to wait
+	}{
+		"a client writes seldom":         {period: time.Hour, clientWrites: true},
+		"a client has only just stopped": {period: 50 * time.Millisecond},
+	} {
+		t.Run(name, func(t *testing.T) {
+			test, cluster := newImportTest(t), clustertest.Start(t, clustertest.Config{})
+			etcd, err := clientv3.New(clientv3.Config{Endpoints: cluster.Endpoints, Logger: zap.NewNop()})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer etcd.Close()
+			var lastWrite time.Time
+			put := func() {
+				lastWrite = time.Now()
+				if _, err := etcd.Put(t.Context(), "key", ""); err != nil {
+					t.Error(err)
+				}
+			}
+			put()
+			finish := make(chan struct{})
+			stopClients := sync.OnceFunc(func() { put(); close(finish) })
+			test.SkipUsers, test.QuietPeriod = true, c.period
+			test.Progress = func(p Progress) {
+				switch {
+				case p.Phase == CaughtUp:
+					stopClients()
+				case p.Phase == AwaitingQuiet && c.clientWrites:
+					put()
+				}
+			}
+			source := &running{client: etcd, conn: etcd.ActiveConnection(), timeout: time.Minute}
+			r, err := fromRunning(t.Context(), test.Config, source, finish)
+			if err != nil || r.ClientsWrote != c.clientWrites {
+				t.Fatalf("%+v, %v", r, err)
+			}
+			if quiet := time.Since(lastWrite); !r.ClientsWrote && quiet < c.period {
+				t.Errorf("the import has ended %v after a write", quiet)
+			}
+		})
 	}
 }

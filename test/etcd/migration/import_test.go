@@ -88,13 +88,13 @@ func TestNoSwitchWhileClientsWrite(t *testing.T) {
 	var writers sync.WaitGroup
 	defer writers.Wait()
 	defer stop()
-	for i := range 8 {
-		writers.Go(func() {
-			for ctx.Err() == nil {
-				_, _ = source.Put(ctx, fmt.Sprint("forgotten", i), "")
-			}
-		})
-	}
+	source.put("forgotten", "")
+	writers.Go(func() {
+		for ctx.Err() == nil {
+			time.Sleep(500 * time.Millisecond)
+			_, _ = source.Put(ctx, "forgotten", "")
+		}
+	})
 	p.signal(os.Interrupt)
 	p.exits(1, "clients are still writing", "import again with --replace")
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/spf13/cobra"
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -22,6 +23,10 @@ import (
 	"github.com/kiloraft/kiloraft/migrate/takeover"
 	"github.com/kiloraft/kiloraft/shard"
 )
+
+// quietPeriod is how long etcd must have had no write before a live import succeeds. It is longer than the 2 s in which
+// the controllers of Kubernetes renew their leadership, and short because the clients are down meanwhile.
+const quietPeriod = 5 * time.Second
 
 // etcdImport is one run of `import etcd`.
 type etcdImport struct {
@@ -53,8 +58,9 @@ func importEtcdCommand(cc *cli.Context) *cobra.Command {
 			"must have the admin role, and the user must have the root role.\n\n" +
 			"When importing from a running cluster, the command continues to replicate new writes after the " +
 			"initial copy. Once it reports that it has caught up, stop the etcd clients, and then press Ctrl-C or " +
-			"send SIGTERM. The command applies the remaining writes and exits with code 0, or with 1 if a client is " +
-			"still writing. You can then start the clients against Kiloraft.\n\n" +
+			"send SIGTERM. The command applies the remaining writes, waits until the last one is " +
+			quietPeriod.String() + " old, and exits with code 0. If a client writes meanwhile, it exits with " +
+			"code 1. You can then start the clients against Kiloraft.\n\n" +
 			"A new cluster is bulk loaded. Keys keep their revisions and versions, and the cluster serves no " +
 			"requests until all keys are loaded. To resume an interrupted load, run the same command again. If you " +
 			"pass --replace or the cluster has been written to before, keys receive new revisions in the order in " +
@@ -221,8 +227,8 @@ func (m *etcdImport) run(ctx context.Context) error {
 	result, err := m.transfer(ctx)
 	m.meter.Stop()
 	if err == nil && result.ClientsWrote && !m.once { // a switch would lose their writes
-		err = fmt.Errorf("etcd's clients are still writing, and the target lacks %s; stop them, or pass --once to "+
-			"accept a copy without their later writes", words.Plural(uint64(result.Missed), "revision"))
+		err = errors.New("etcd's clients are still writing, and the target would lack their writes; stop them, or " +
+			"pass --once to accept a copy without their later writes")
 	}
 	if err != nil {
 		return explainImportError(err, &result)
@@ -241,6 +247,7 @@ func (m *etcdImport) transfer(signalled context.Context) (etcdimport.Result, err
 		close(finish)
 		return etcdimport.FromEtcd(signalled, m.config, m.etcd, finish)
 	}
+	m.config.QuietPeriod = quietPeriod
 	ctx, abandon := context.WithCancel(context.WithoutCancel(signalled))
 	defer abandon()
 	defer context.AfterFunc(signalled, func() {
@@ -283,6 +290,8 @@ func (m *etcdImport) show(p etcdimport.Progress) {
 		m.meter.Show(output.ProgressUpdate{Text: "reading a snapshot, for its users", Done: done, Total: total, Unit: "bytes"})
 	case p.Phase == etcdimport.WritingUsers:
 		m.meter.Show(output.ProgressUpdate{Text: "writing users and roles", Done: done, Total: total, Unit: "changes"})
+	case p.Phase == etcdimport.AwaitingQuiet:
+		m.meter.Show(output.ProgressUpdate{Text: "waiting until etcd has had no write for " + quietPeriod.String()})
 	case p.Phase == etcdimport.CatchingUp:
 		if m.strictOrder && !m.wasBehind {
 			m.meter.Say("etcd's writes are ahead; if the import does not catch up, and no queue depends on the order " +
