@@ -31,7 +31,7 @@ const (
 )
 
 var errNoHeader = errors.New("the file is neither JSON nor CSV with a header; begin it with the line key,value, " +
-	"and save it as UTF-8")
+	"or move its header there after sorting, and save it as UTF-8")
 
 // CSVWriter writes a header, and then records. The caller flushes it.
 type CSVWriter struct {
@@ -119,12 +119,16 @@ func unprotect(cell string) string {
 
 // header describes the rows of a file.
 type header struct {
-	names     []string // by nameOf
-	cells     []string // as they are written
-	origin    origin
-	separator rune
-	aligned   bool // see csv_table.go
-	spaced    bool // a blank follows each separator, and is no part of the cell
+	names      []string // by nameOf
+	cells      []string // as they are written
+	origin     origin
+	separator  rune
+	aligned    bool  // see csv_table.go
+	ruled      bool  // a rule follows it
+	spaced     bool  // a blank follows each separator, and is no part of the cell
+	hasQuotes  bool  // around its own cells
+	hasMargins bool  // a blank stands on both sides of its bars
+	expiries   []int // the columns that say when a key expires
 	// isExport says that the columns begin with those of exportedHeader, however the file was saved since.
 	isExport bool
 	isCut    bool // see isCutHeader
@@ -141,29 +145,18 @@ func readCSV(s *source) error {
 	case h == nil:
 		return nil
 	}
-	filter := &csvFilter{in: text, separator: byte(h.separator)}
-	if h.aligned {
-		filter.padding = new(padding)
-	}
-	rows, above := h.newReader(filter), s.line
+	rows := newRowReader(h, s, text)
 	whole := h.isExport || h.origin == exported // all rows so far have all their cells, as those of an export
 	if h.isExport {
 		s.unfinished++
 	}
-	for first := true; ; first = false {
-		row, err := rows.Read()
-		var malformed *csv.ParseError
+	for {
+		row, err := rows.read()
 		switch {
 		case err == io.EOF:
 			return nil
-		case errors.As(err, &malformed):
-			const rule = `a cell with " stands in quotes, and has "" in its place`
-			return &LineError{above + malformed.StartLine, fmt.Errorf("%w; %s", malformed.Err, rule)}
 		case err != nil:
 			return err
-		case first && h.origin != exported && h.isRule(row):
-			h.aligned, filter.padding = true, new(padding)
-			continue
 		case h.isFiller(row):
 			if h.isExport && h.isRepeated(row) {
 				s.unfinished++
@@ -175,8 +168,7 @@ func readCSV(s *source) error {
 			err = cmp.Or(h.checkUnendedRow(row), err)
 		}
 		whole = whole && len(row) >= len(h.names)
-		line, _ := rows.FieldPos(0)
-		record.Line, record.Leased = above+line, isLease(h.cell(row, leaseField))
+		record.Line, record.Leased = rows.line, h.isLeased(row)
 		if h.isExport {
 			s.noteMark(h.cell(row, markField))
 		}
@@ -189,6 +181,7 @@ func readCSV(s *source) error {
 // findHeader skips titles and Excel's line sep=;. It returns nil for an empty file.
 func findHeader(text *bufio.Reader) (*header, error) {
 	empty := true
+	var above []string
 	for range titleLinesMax + 1 {
 		line, err := text.ReadString('\n')
 		if err != nil && err != io.EOF {
@@ -196,9 +189,10 @@ func findHeader(text *bufio.Reader) (*header, error) {
 		}
 		for _, separator := range ",;\t|" {
 			if h := headerOf(line, separator); h != nil {
-				return h, h.check()
+				return h, cmp.Or(h.check(), h.checkTitle(above))
 			}
 		}
+		above = append(above, line)
 		empty = empty && strings.TrimSpace(line) == ""
 		if empty && err == io.EOF {
 			return nil, nil
@@ -217,8 +211,12 @@ func headerOf(line string, separator rune) *header {
 	if err == errTooWide {
 		return nil
 	}
-	for _, cell := range row {
+	h.hasQuotes, h.hasMargins = strings.Contains(line, `"`), strings.Contains(line, " | ")
+	for i, cell := range row {
 		h.names = append(h.names, nameOf(cell))
+		if isExpiryName(cell) {
+			h.expiries = append(h.expiries, i)
+		}
 		h.origin = max(h.origin, originOf(nameOf(cell)))
 	}
 	if line == exportedHeader || line == shortHeader {
@@ -252,7 +250,7 @@ func (h *header) check() error {
 	return nil
 }
 
-func (h *header) newReader(text *csvFilter) *csv.Reader {
+func (h *header) newReader(text io.Reader) *csv.Reader {
 	r := csv.NewReader(text)
 	r.Comma, r.TrimLeadingSpace, r.FieldsPerRecord, r.ReuseRecord = h.separator, h.spaced, -1, true
 	return r
@@ -285,18 +283,31 @@ func (h *header) cell(row []string, name string) string {
 	return ""
 }
 
+// reachesValue reports whether a row is long enough to have a value.
+func (h *header) reachesValue(row []string) bool {
+	present := h.names[:min(len(row), len(h.names))]
+	return slices.Contains(present, valueField) || slices.Contains(present, base64Field)
+}
+
+// isLeased reports whether a row has a lease or an expiry.
+func (h *header) isLeased(row []string) bool {
+	return isLease(h.cell(row, leaseField)) ||
+		slices.ContainsFunc(h.expiries, func(i int) bool { return i < len(row) && expires(row[i]) })
+}
+
 func isFilled(cell string) bool { return cell != "" }
 
 func (h *header) convert(row []string, s *source) (r Record, err error) {
 	key, value, encoded := h.cell(row, keyField), h.cell(row, valueField), h.cell(row, base64Field)
-	present := h.names[:min(len(row), len(h.names))]
+	// A spreadsheet may add empty cells. In a file that none has written, a separator in a value has pushed them out.
+	mayBePadded := h.separator != '|' && !h.ruled
 	switch {
-	case len(row) > len(h.names) && slices.ContainsFunc(row[len(h.names):], isFilled):
+	case len(row) > len(h.names) && (!mayBePadded || slices.ContainsFunc(row[len(h.names):], isFilled)):
 		return r, fmt.Errorf("the row has %d cells, and the header %d; put a cell with %q in quotes",
 			len(row), len(h.names), h.separator)
 	case h.isFramed() && len(row) >= len(h.names) && isFilled(row[len(h.names)-1]):
 		return r, errPastFrame
-	case !slices.Contains(present, valueField) && !slices.Contains(present, base64Field):
+	case !h.reachesValue(row):
 		return r, fmt.Errorf("the row ends before its value; the separator is %q", h.separator)
 	case !utf8.ValidString(key) || !utf8.ValidString(value):
 		return r, errNotUTF8

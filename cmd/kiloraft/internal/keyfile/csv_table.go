@@ -6,7 +6,8 @@ package keyfile
 //	|-----------|-------|
 //	| mail/host | relay |
 //
-// Only the header and the rule show that a file is one. In any other file, blanks are part of their cells.
+// Only the header and the rule show that a file is one. In any other file, blanks are part of their cells. If the rule
+// has + signs, they show where the cells end (csv_grid.go).
 
 import (
 	"errors"

@@ -36,8 +36,8 @@ func TestAlignedTablesAndJoinedFiles(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]string{
-		"| key | value |\n| a | x \\| y |\n": "line 2: the row has more cells than the header",
-		`{"Key":"a/1","Value":"/wA="}`:       "pass --base64 values",
+		"| key | value |\n| a | x \\| y\n": "line 2: the row has more cells than the header",
+		`{"Key":"a/1","Value":"/wA="}`:     "pass --base64 values",
 	} {
 		if got, err := readText(text); got != "" || err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q has %q, %v; want %q", text, got, err, want)

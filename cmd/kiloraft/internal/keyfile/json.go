@@ -19,10 +19,11 @@ type jsonReader struct {
 
 // object is a record as JSON.
 type object struct {
-	fields map[string]jsontext.Value // those that count
-	origin origin
-	line   int
-	page   page // if it is an answer of etcdctl
+	fields  map[string]jsontext.Value // those that count
+	origin  origin
+	line    int
+	expires bool
+	page    page // if it is an answer of etcdctl
 }
 
 var errNoRecord = errors.New(`expected an object with the fields "key" and "value", like {"key": "a", "value": "b"}`)
@@ -132,6 +133,7 @@ func (r jsonReader) readField(o *object, name string) error {
 		r.noteMark(strings.Trim(string(raw), `"`))
 	default:
 		o.page.readField(name, raw)
+		o.expires = o.expires || (isExpiryName(name) && expires(string(raw)))
 		o.origin = max(o.origin, originOf(name))
 	}
 	return nil
@@ -200,6 +202,6 @@ func (o object) record(c *converter) (Record, error) {
 
 // annotate gives a record the object's line and lease.
 func (o object) annotate(r Record) Record {
-	r.Line, r.Leased = o.line, o.has(leaseField) && isLease(string(o.fields[leaseField]))
+	r.Line, r.Leased = o.line, o.expires || (o.has(leaseField) && isLease(string(o.fields[leaseField])))
 	return r
 }

@@ -14,12 +14,13 @@ import (
 )
 
 // The choices of Options.
-const None, Values, All, Kiloraft = "none", "values", "all", "kiloraft"
+const None, Values, All, Kiloraft, CSV = "none", "values", "all", "kiloraft", "csv"
 
 // Options are the flags that say what a file does not. Without them a record that has two readings is an error.
 type Options struct {
 	Base64      string // which of the fields key and value are base64: None, Values or All
 	Escapes     string // Kiloraft or None
+	Quotes      string // CSV if quotes enclose cells, or None if they are data
 	EmptyValues bool   // an object without a value has an empty one
 	AcceptPart  bool   // an export may lack its last record
 	IsCSV       bool   // by its name, so an empty file has lost its header

@@ -16,7 +16,7 @@ const keyField, valueField, base64Field, leaseField = "key", "value", "value_bas
 // Record is a key of a file.
 type Record struct {
 	Key, Value []byte
-	Leased     bool // it had a lease when it was exported
+	Leased     bool // it had a lease or an expiry when it was exported
 	Line       int  // on which it begins
 }
 

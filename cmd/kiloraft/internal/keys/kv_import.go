@@ -30,8 +30,8 @@ const portionKeysMax, portionBytesMax = 4096, 4 << 20
 // The choices of --leased-keys.
 const skipLeased, permanentLeased = "skip", "permanent"
 
-var errLeased = errors.New("the key had a lease, and would never expire; pass --leased-keys skip to leave such keys " +
-	"out, or --leased-keys permanent to store them without a lease")
+var errLeased = errors.New("the key had a lease or a TTL, and would never expire; pass --leased-keys skip to leave " +
+	"such keys out, or --leased-keys permanent to store them without a lease")
 
 // kvImport is one run of `kv import`.
 type kvImport struct {
@@ -67,9 +67,9 @@ func kvImportCommand(cc *cli.Context) *cobra.Command {
 			"CSV with key and value columns, or the output of `kv scan -o json` or `etcdctl get -w json`. Existing " +
 			"keys are overwritten. If a key appears more than once, the last value wins.\n\n" +
 			"A file is validated before its first key is written. From a pipe, the import writes keys until it " +
-			"reaches an invalid line. A truncated export is an error, and so is a key that had a lease, unless you " +
-			"pass --leased-keys. The import is not atomic, and you can safely run it again. To validate the input " +
-			"without connecting to a cluster, pass --dry-run." + cli.KeyHelp,
+			"reaches an invalid line. A truncated export is an error, and so is a key that had a lease or a TTL, " +
+			"unless you pass --leased-keys. The import is not atomic, and you can safely run it again. To validate " +
+			"the input without connecting to a cluster, pass --dry-run." + cli.KeyHelp,
 		Example: `  kiloraft kv import users.csv --dry-run
   etcdctl get --prefix /config/ -w json | kiloraft kv import -`,
 		Args: cli.ArgumentNames(1, "FILE"),
@@ -109,10 +109,14 @@ func kvImportCommand(cc *cli.Context) *cobra.Command {
 	cmd.Flags().Var(cli.WordFlag(&options.Escapes), "escapes",
 		"`KIND` of escaping in the file: none or kiloraft (as written by \"kv export\"); required if the file is "+
 			"ambiguous")
+	cmd.Flags().Var(&cli.ChoiceFlag{Value: &options.Quotes, Choices: []string{keyfile.CSV, keyfile.None}}, "quotes",
+		"`KIND` of quoting in the file: csv (quotes enclose cells) or none (quotes are data); required if the file "+
+			"is ambiguous")
 	cmd.Flags().BoolVar(&options.EmptyValues, "empty-values", false,
 		"store an empty value for each JSON object that contains no value")
 	cmd.Flags().Var(&cli.ChoiceFlag{Value: &leased, Choices: []string{skipLeased, permanentLeased}}, "leased-keys",
-		"`ACTION` for keys that had a lease: skip, or permanent to store them without one; required if there are any")
+		"`ACTION` for keys that had a lease or a TTL: skip, or permanent to store them without one; required if "+
+			"there are any")
 	cmd.Flags().BoolVar(&options.AcceptPart, "partial", false, "import an export whose last record was removed")
 	dryRun = cli.AddDryRunFlag(cmd)
 	return cmd
