@@ -14,7 +14,7 @@ import (
 func Commands(cc *cli.Context) []*cobra.Command {
 	return []*cobra.Command{
 		cli.Group("backup", "Back up the cluster to a directory or S3, and verify backups",
-			runCommand(cc), listCommand(cc), verifyCommand(cc), stopCommand(cc)),
+			runCommand(cc), cli.ReadOnly(listCommand(cc)), cli.ReadOnly(verifyCommand(cc)), stopCommand(cc)),
 		restoreCommand(cc),
 	}
 }

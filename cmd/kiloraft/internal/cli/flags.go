@@ -107,14 +107,6 @@ func ParseID(text, what, list string) (uint64, error) {
 	return uint64(id), nil
 }
 
-// AddDryRunFlag adds --dry-run and its variable to a command.
-func AddDryRunFlag(cmd *cobra.Command) *bool {
-	dryRun := cmd.Flags().Bool("dry-run", false,
-		"show what the command would do, or why it would be rejected, without making changes")
-	GiveVariables(cmd, "dry-run")
-	return dryRun
-}
-
 // AddLogLevelFlag adds --log-level to a command that runs until it is stopped.
 func AddLogLevelFlag(cmd *cobra.Command, level *string) {
 	*level = "info"

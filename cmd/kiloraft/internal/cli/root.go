@@ -75,8 +75,11 @@ func (cc *Context) rootCommand(commands []*cobra.Command) *cobra.Command {
 }
 
 // prepare runs before every command. It sets flags from the environment, --context and --config, then checks
-// the flags of all commands.
+// the flags of all commands. It rejects a command that would ignore KILORAFT_DRY_RUN.
 func (cc *Context) prepare(cmd *cobra.Command, _ []string) error {
+	if err := cc.RejectDryRun(); err != nil && !allowsDryRun(cmd) {
+		return err
+	}
 	if cmd.Flags().Changed("timeout") {
 		cc.Global.waitLimit = cc.Global.Timeout
 	}

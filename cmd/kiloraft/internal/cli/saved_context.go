@@ -87,9 +87,14 @@ func (cc *Context) loadContext(text string) (savedcontext.Context, error) {
 // subcommands, as `bench` does.
 func connects(cmd *cobra.Command) bool {
 	ignored := strings.Fields(cmd.Annotations[ignoredAnnotation])
+	return !slices.Contains(ignored, contextFlag) && !onlyHelps(cmd)
+}
+
+// onlyHelps reports whether a command is a group, or one of cobra's commands for help and completion.
+func onlyHelps(cmd *cobra.Command) bool {
 	isCobras := cmd.Name() == "help" || cmd.Name() == cobra.ShellCompRequestCmd ||
 		(cmd.HasParent() && cmd.Parent().Name() == "completion")
-	return !slices.Contains(ignored, contextFlag) && !isCobras && cmd.Annotations[groupAnnotation] == ""
+	return isCobras || cmd.Annotations[groupAnnotation] != ""
 }
 
 // noContextAnnotation is the annotation of a command that warns of --context. Its value is the reason.

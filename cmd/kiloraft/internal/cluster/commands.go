@@ -12,23 +12,27 @@ import (
 // Commands returns the commands that show and change a cluster, in the order in which help lists them.
 func Commands(cc *cli.Context) []*cobra.Command {
 	return []*cobra.Command{
-		statusCommand(cc),
-		doctorCommand(cc),
-		topCommand(cc),
+		cli.ReadOnly(statusCommand(cc)),
+		cli.ReadOnly(doctorCommand(cc)),
+		cli.ReadOnly(topCommand(cc)),
 		cli.Group("node", "List, drain and decommission nodes",
-			nodeListCommand(cc), nodeShowCommand(cc), nodeDrainCommand(cc), nodeDecommissionCommand(cc)),
+			cli.ReadOnly(nodeListCommand(cc)), cli.ReadOnly(nodeShowCommand(cc)), nodeDrainCommand(cc),
+			nodeDecommissionCommand(cc)),
 		cli.Group("shard", "List, split and merge shards, and move their replicas and leaders",
-			shardListCommand(cc), shardShowCommand(cc), shardSplitCommand(cc), shardMergeCommand(cc), shardUnsplitCommand(cc),
+			cli.ReadOnly(shardListCommand(cc)), cli.ReadOnly(shardShowCommand(cc)), shardSplitCommand(cc),
+			shardMergeCommand(cc), shardUnsplitCommand(cc),
 			shardMoveCommand(cc), shardAddReplicaCommand(cc), shardRemoveReplicaCommand(cc), shardTransferLeaderCommand(cc), shardScatterCommand(cc)),
 		cli.Group("ops", "List and cancel shard and node operations",
-			opsListCommand(cc), opsShowCommand(cc), opsCancelCommand(cc)),
+			cli.ReadOnly(opsListCommand(cc)), cli.ReadOnly(opsShowCommand(cc)), opsCancelCommand(cc)),
 		cli.Group("placement", "Pin prefixes to nodes, and pause, resume and explain automatic placement",
-			placementPinCommand(cc), placementUnpinCommand(cc), placementPinsCommand(cc),
-			placementPauseCommand(cc), placementResumeCommand(cc), placementExplainCommand(cc)),
+			placementPinCommand(cc), placementUnpinCommand(cc), cli.ReadOnly(placementPinsCommand(cc)),
+			placementPauseCommand(cc), placementResumeCommand(cc), cli.ReadOnly(placementExplainCommand(cc))),
 		cli.Group("settings", "List and change cluster settings",
-			settingsListCommand(cc), settingsGetCommand(cc), settingsSetCommand(cc)),
-		cli.Group("limit", "Manage storage quotas and rate limits for prefixes and users", limitSetCommand(cc), limitListCommand(cc), limitRemoveCommand(cc)),
-		cli.Group("upgrade", "Monitor and finalize a cluster upgrade", upgradeStatusCommand(cc), upgradeFinalizeCommand(cc)),
+			cli.ReadOnly(settingsListCommand(cc)), cli.ReadOnly(settingsGetCommand(cc)), settingsSetCommand(cc)),
+		cli.Group("limit", "Manage storage quotas and rate limits for prefixes and users", limitSetCommand(cc),
+			cli.ReadOnly(limitListCommand(cc)), limitRemoveCommand(cc)),
+		cli.Group("upgrade", "Monitor and finalize a cluster upgrade", cli.ReadOnly(upgradeStatusCommand(cc)),
+			upgradeFinalizeCommand(cc)),
 	}
 }
 

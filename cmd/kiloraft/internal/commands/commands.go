@@ -24,5 +24,5 @@ func All(cc *cli.Context, runServer func(context.Context, server.Config) error) 
 	return slices.Concat(process.Commands(cc, runServer), keys.Commands(cc), cluster.Commands(cc), users.Commands(cc), backups.Commands(cc), []*cobra.Command{
 		standbys.Command(cc),
 		keys.ImportCommand(cc), benchmark.Command(cc), process.CertCommand(cc), contexts.Command(cc),
-		debug.Command(cc), process.VersionCommand(cc)})
+		debug.Command(cc), cli.ReadOnly(process.VersionCommand(cc))})
 }

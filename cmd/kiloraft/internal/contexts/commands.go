@@ -23,7 +23,8 @@ import (
 
 // Command returns `context`.
 func Command(cc *cli.Context) *cobra.Command {
-	group := cli.Group("context", "Manage saved connections", saveCommand(cc), listCommand(cc), deleteCommand(cc))
+	group := cli.Group("context", "Manage saved connections", saveCommand(cc), cli.ReadOnly(listCommand(cc)),
+		deleteCommand(cc))
 	refuseUnknown := group.Args
 	group.Args = func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 && kubectlHints[args[0]] != "" {

@@ -9,6 +9,6 @@ import (
 // Command returns `debug`.
 func Command(cc *cli.Context) *cobra.Command {
 	return cli.Group("debug", "Inspect keys, compare replicas, recover shards and collect diagnostics",
-		debugKeyCommand(cc), debugRecoverCommand(cc), debugAcceptLossCommand(cc), debugRestoreCommand(cc), debugCheckCommand(cc),
-		debugBundleCommand(cc))
+		cli.ReadOnly(debugKeyCommand(cc)), debugRecoverCommand(cc), debugAcceptLossCommand(cc),
+		debugRestoreCommand(cc), debugCheckCommand(cc), cli.ReadOnly(debugBundleCommand(cc)))
 }

@@ -10,14 +10,15 @@ import (
 func Commands(cc *cli.Context) []*cobra.Command {
 	return []*cobra.Command{
 		cli.Group("kv", "Read and write keys",
-			kvPutCommand(cc), kvGetCommand(cc), kvDelCommand(cc), kvEditCommand(cc), kvCasCommand(cc), kvAddCommand(cc),
-			kvScanCommand(cc), kvLsCommand(cc), kvHistoryCommand(cc), kvDelRangeCommand(cc), kvExportCommand(cc),
-			kvImportCommand(cc)),
-		txnCommand(cc),
-		watchCommand(cc),
+			kvPutCommand(cc), cli.ReadOnly(kvGetCommand(cc)), kvDelCommand(cc), kvEditCommand(cc), kvCasCommand(cc),
+			kvAddCommand(cc), cli.ReadOnly(kvScanCommand(cc)), cli.ReadOnly(kvLsCommand(cc)),
+			cli.ReadOnly(kvHistoryCommand(cc)), kvDelRangeCommand(cc), kvExportCommand(cc), kvImportCommand(cc)),
+		cli.ReadOnly(txnCommand(cc)), // it rejects a batch with a write itself
+		cli.ReadOnly(watchCommand(cc)),
 		cli.Group("lease", "Grant, renew and revoke leases",
-			leaseGrantCommand(cc), leaseRevokeCommand(cc), leaseKeepAliveCommand(cc), leaseListCommand(cc), leaseShowCommand(cc)),
-		usageCommand(cc),
+			leaseGrantCommand(cc), leaseRevokeCommand(cc), leaseKeepAliveCommand(cc),
+			cli.ReadOnly(leaseListCommand(cc)), cli.ReadOnly(leaseShowCommand(cc))),
+		cli.ReadOnly(usageCommand(cc)),
 	}
 }
 

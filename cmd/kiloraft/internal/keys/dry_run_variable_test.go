@@ -20,16 +20,25 @@ func TestDryRunVariable(t *testing.T) {
 		{value: "true", flag: "--dry-run=false", deleted: true},
 		{value: "yes please", code: cli.ExitUsage},
 	} {
-		c := clitest.Command{Store: clitest.NewStore(), Env: map[string]string{"KILORAFT_DRY_RUN": test.value}}
-		if r := c.Run(t, "kv", "put", "a", "v"); r.Code != cli.ExitDone || r.Stderr != "" {
-			t.Errorf("a command without --dry-run: %+v", r)
-		}
+		c := clitest.Command{Store: clitest.NewStore()}
+		c.Run(t, "kv", "put", "a", "v").Succeeds(t, "revision")
+		c.Env = map[string]string{"KILORAFT_DRY_RUN": test.value}
 		r := c.Run(t, strings.Fields("kv del-range a b "+test.flag)...)
 		deleted := c.Run(t, "kv", "get", "a").Code != cli.ExitDone
 		if r.Code != test.code || deleted != test.deleted || (r.Code == cli.ExitDone && strings.Contains(r.Stderr, "KILORAFT")) {
 			t.Errorf("%+v: %+v, deleted %v", test, r, deleted)
 		}
 	}
+}
+
+func TestDryRunVariableAllowsOnlyABatchThatReads(t *testing.T) {
+	c := clitest.Command{Store: clitest.NewStore(), Env: map[string]string{"KILORAFT_DRY_RUN": "true"}}
+	for _, c.Stdin = range []string{"then\nput a v", "then\nadd a 1", "then\ndelete a", "then\ndel-range a .. b",
+		"if\na present\nthen\nget a\nelse\nput a v"} {
+		c.Run(t, "txn").Fails(t, cli.ExitUsage, "KILORAFT_DRY_RUN is set")
+	}
+	c.Stdin = "then\nget a\nscan a .. b"
+	c.Run(t, "txn").Succeeds(t, "get a absent")
 }
 
 func TestHelpShowsTheDryRunVariable(t *testing.T) {

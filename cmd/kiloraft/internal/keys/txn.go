@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -83,6 +84,9 @@ func txnCommand(cc *cli.Context) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if err := cc.RejectDryRun(); err != nil && hasWrite(batch) {
+				return err
+			}
 			return withClient(cmd.Context(), cc, "txn", func(ctx context.Context, c *client.Client) error {
 				result, err := c.Batch(ctx, batch)
 				if err != nil {
@@ -102,6 +106,12 @@ func txnCommand(cc *cli.Context) *cobra.Command {
 			})
 		},
 	}
+}
+
+// hasWrite reports whether either branch of a batch writes.
+func hasWrite(batch client.BatchRequest) bool {
+	isWrite := func(o client.BatchOp) bool { return o.Kind != shard.KindGet && o.Kind != shard.KindScan }
+	return slices.ContainsFunc(slices.Concat(batch.Then, batch.Else), isWrite)
 }
 
 // readTxn reads a batch from a file; "-" is standard input.

@@ -39,7 +39,7 @@ func etcdCommand(cc *cli.Context, runServer func(context.Context, server.Config)
 		Example: `  kiloraft etcd
   kiloraft etcd --name a --data-dir /var/lib/etcd --listen-client-urls http://127.0.0.1:2379`,
 		DisableFlagParsing: true,
-		PersistentPreRun:   func(*cobra.Command, []string) {}, // the variables of other commands mean nothing here
+		PersistentPreRun:   func(*cobra.Command, []string) {}, // it has none of the flags of all commands
 		RunE: func(cmd *cobra.Command, args []string) error {
 			flags, err := dropin.Parse(args, cc.Environ())
 			switch {
@@ -57,6 +57,9 @@ func etcdCommand(cc *cli.Context, runServer func(context.Context, server.Config)
 				}
 				findTempDir(string(flags.Dir()))
 				return flags.Check(cmd.Context(), cc.Stdout)
+			}
+			if err := cc.RejectDryRun(); err != nil {
+				return err
 			}
 			return runAsEtcd(cmd.Context(), cc, flags, runServer)
 		},

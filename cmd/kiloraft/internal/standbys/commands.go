@@ -21,7 +21,7 @@ import (
 // Command returns `kiloraft standby`.
 func Command(cc *cli.Context) *cobra.Command {
 	return cli.Group("standby", "Replicate an etcd or Kiloraft cluster to a standby, and fail over to it",
-		runCommand(cc), statusCommand(cc), verifyCommand(cc), promoteCommand(cc))
+		runCommand(cc), cli.ReadOnly(statusCommand(cc)), cli.ReadOnly(verifyCommand(cc)), promoteCommand(cc))
 }
 
 func runCommand(cc *cli.Context) *cobra.Command {

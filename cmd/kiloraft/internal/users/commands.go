@@ -14,12 +14,14 @@ import (
 func Commands(cc *cli.Context) []*cobra.Command {
 	return []*cobra.Command{
 		cli.Group("user", "Manage users, their passwords and their roles",
-			userAddCommand(cc), userDeleteCommand(cc), userListCommand(cc), userShowCommand(cc), userPasswdCommand(cc),
+			userAddCommand(cc), userDeleteCommand(cc), cli.ReadOnly(userListCommand(cc)),
+			cli.ReadOnly(userShowCommand(cc)), userPasswdCommand(cc),
 			userGrantRoleCommand(cc), userRevokeRoleCommand(cc)),
 		cli.Group("role", "Manage roles and their key permissions",
-			roleAddCommand(cc), roleDeleteCommand(cc), roleListCommand(cc), roleShowCommand(cc),
-			roleGrantPermissionCommand(cc), roleRevokePermissionCommand(cc)),
-		cli.Group("auth", "Enable or disable authentication", authEnableCommand(cc), authDisableCommand(cc), authStatusCommand(cc)),
+			roleAddCommand(cc), roleDeleteCommand(cc), cli.ReadOnly(roleListCommand(cc)),
+			cli.ReadOnly(roleShowCommand(cc)), roleGrantPermissionCommand(cc), roleRevokePermissionCommand(cc)),
+		cli.Group("auth", "Enable or disable authentication", authEnableCommand(cc), authDisableCommand(cc),
+			cli.ReadOnly(authStatusCommand(cc))),
 	}
 }
 
