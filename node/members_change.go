@@ -9,6 +9,7 @@ import (
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/placement/driver"
+	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -131,7 +132,22 @@ func (m *Members) PromotionAnswered(id shard.NodeID) {
 // Remove begins the removal of a member. It is complete when the roster lacks the member: no shard needs its vote
 // then. A repeated call joins it.
 func (m *Members) Remove(id shard.NodeID, done func(catalog.Roster, error)) {
+	m.catalog.ListNodes(func(nodes []router.NodeRecord, err error) {
+		if err != nil {
+			done(nil, err)
+			return
+		}
+		m.beginRemoval(id, nodes, done)
+	})
+}
+
+func (m *Members) beginRemoval(id shard.NodeID, nodes []router.NodeRecord, done func(catalog.Roster, error)) {
 	m.survey(done, func(s *survey) {
+		for i := range nodes {
+			if nodes[i].State == shard.Draining {
+				s.drained = append(s.drained, nodes[i].ID)
+			}
+		}
 		accepted := false
 		m.change(func(r catalog.Roster) (catalog.Roster, error) {
 			switch leaving := r.Find(id); {
@@ -156,6 +172,7 @@ func (m *Members) Remove(id shard.NodeID, done func(catalog.Roster, error)) {
 // checks each of its steps again.
 type survey struct {
 	live    []shard.NodeID
+	drained []shard.NodeID // may be stopped at any moment, so they count as silent after a removal
 	leaders map[shard.ID]*driver.ReplicaReport
 	shards  []shard.Descriptor // of the directory, or newer ones of their leaders
 }
@@ -211,6 +228,9 @@ func (s *survey) checkRemoval(r catalog.Roster, id shard.NodeID) error {
 				continue
 			}
 			before += vote
+			if slices.Contains(s.drained, replica.Node) {
+				vote = -1
+			}
 			if m := r.Find(replica.Node); m == nil || !m.Leaving {
 				after += vote
 			}

@@ -35,6 +35,8 @@ type clusterView struct {
 	removed []shard.NodeID
 	// shrinking has the nodes that are being decommissioned, and for which shards may shrink
 	shrinking []uint64
+	// drains has the operation of each node that is drained. A later drain has a higher one.
+	drains map[uint64]uint64
 	// roster has the members of `kiloraft etcd`, or is nil
 	roster catalog.Roster
 	// joining has the addresses of nodes that are on their way into the cluster; see findJoining
@@ -240,6 +242,12 @@ func (v *clusterView) addNodeRecord(n *router.NodeRecord) {
 	}
 	if n.Shrink {
 		v.shrinking = append(v.shrinking, id)
+	}
+	if n.State == shard.Draining {
+		if v.drains == nil {
+			v.drains = map[uint64]uint64{}
+		}
+		v.drains[id] = n.Operation
 	}
 	if v.recordedLocalities == nil {
 		v.recordedLocalities = map[uint64]shard.Locality{}

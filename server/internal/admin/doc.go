@@ -9,8 +9,9 @@
 //	forecast.go            says what placement would do after the request, for a dry run
 //
 // The checks tell an operator at once what the shard's leader or placement would find out later. Safety does not depend on them.
-// A request that passes is recorded for placement to execute (operations.go, scatter.go, merge.go, pins.go), or is sent
-// to the shard's leader (split.go, borders.go, transfer_leader.go).
+// The exception is a drain, whose check tells the operator that the node can be stopped.
+// A request that passes is recorded for placement to execute (operations.go, drain.go, scatter.go, merge.go, pins.go),
+// or is sent to the shard's leader (split.go, borders.go, transfer_leader.go).
 //
 // The calls for a prefix wait for a view in which its shards are seamless (span_view.go). plan_split.go only reads: it
 // finds the keys for a split with the requests of Usage. merge_prefix.go and scatter_prefix.go record many operations.

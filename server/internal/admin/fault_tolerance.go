@@ -36,7 +36,7 @@ func (v *clusterView) localities() (all []string) {
 
 // spareVotes returns by how many the live and caught-up voters of a shard exceed a majority, without those in the
 // locality lost; "": none is lost. A joint configuration needs two majorities. A node that takes no leaders does not
-// count: it stops, or its disk hangs or is full.
+// count: it stops or is drained, or its disk hangs or is full.
 func (v *clusterView) spareVotes(sh *pb.ShardInfo, lost string) int {
 	leader := leaderReport(sh)
 	spare := math.MaxInt
@@ -48,7 +48,8 @@ func (v *clusterView) spareVotes(sh *pb.ShardInfo, lost string) int {
 			}
 			voters++
 			r := v.reports[m.Node]
-			if r != nil && !r.Stopping && isCaughtUp(leader, m) && !isWithin(r.Node.GetLocality(), lost) {
+			stays := r != nil && !r.Stopping && !v.isDrained(m.Node)
+			if stays && isCaughtUp(leader, m) && !isWithin(r.Node.GetLocality(), lost) {
 				votes++
 			}
 		}

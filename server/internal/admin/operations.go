@@ -223,39 +223,6 @@ func (s *Service) mayBegin(ctx context.Context, id shard.ID) error {
 	return err
 }
 
-// DrainNode changes the node's record. Placement moves the leaders.
-func (s *Service) DrainNode(ctx context.Context, q *pb.DrainNodeRequest) (*pb.OperationResponse, error) {
-	if q.Undo {
-		if err := s.refuseUndo(ctx, q.Node); err != nil {
-			return nil, err
-		}
-		return s.setState(ctx, nil, q.Node, shard.Serving, q.DryRun)
-	}
-	v, err := settledView(ctx, unheardWait, func() (*clusterView, error) { return s.view(ctx, allShards) },
-		func(v *clusterView) bool { return v.dependsOnUnheard(q.Node) })
-	if err == nil {
-		err = v.checkDrain(q.Node)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return s.setState(ctx, v, q.Node, shard.Draining, q.DryRun)
-}
-
-// refuseUndo refuses to undo the drain of a node that is being decommissioned.
-func (s *Service) refuseUndo(ctx context.Context, id uint64) error {
-	nodes, err := await.Meta(ctx, s.cfg.Catalog.ListNodes)
-	if err != nil {
-		return err
-	}
-	for i := range nodes {
-		if n := &nodes[i]; uint64(n.ID) == id && n.State == shard.Decommissioning {
-			return invalidf("node", "%d is being decommissioned, not drained; to cancel that, run `kiloraft ops cancel %d`", id, n.Operation)
-		}
-	}
-	return nil
-}
-
 // DecommissionNode changes the node's record. Placement moves the replicas and then removes the
 // node from the cluster.
 func (s *Service) DecommissionNode(ctx context.Context, q *pb.DecommissionNodeRequest) (*pb.OperationResponse, error) {

@@ -99,6 +99,35 @@ func (v *clusterView) remainingVoters(sh *pb.ShardInfo, source uint64) (stay, an
 	return stay, answer, silent
 }
 
+// isDrained reports whether a node may be stopped at any moment. No check counts on its vote.
+func (v *clusterView) isDrained(id uint64) bool { return v.states[id] == shard.Draining }
+
+// drainedNeeded returns the drained nodes that a shard would need for its majority if it lost its voter on a node.
+func (v *clusterView) drainedNeeded(sh *pb.ShardInfo, source uint64) (drained []uint64) {
+	stay, answer, _ := v.remainingVoters(sh, source)
+	for _, m := range sh.Descriptor_.Replicas {
+		role := shard.Role(m.Role)
+		votes := role == shard.Voter || role == shard.Incoming
+		if votes && m.Node != source && v.isDrained(m.Node) && v.reports[m.Node] != nil {
+			drained = append(drained, m.Node)
+		}
+	}
+	if 2*(answer-len(drained)) > stay {
+		return nil
+	}
+	return drained
+}
+
+// drainedText says why drained nodes do not count, and how to change that.
+func drainedText(ids []uint64) string {
+	if len(ids) == 1 {
+		return fmt.Sprintf("node %d is drained and may be stopped at any time; first restart that node, "+
+			"or run `kiloraft node drain %[1]d --undo`", ids[0])
+	}
+	return fmt.Sprintf("nodes %s are drained and may be stopped at any time; first restart one of them, "+
+		"or run `kiloraft node drain %d --undo`", words.List(ids), ids[0])
+}
+
 // checkRemoval checks whether a shard can lose its replica on a node.
 func (v *clusterView) checkRemoval(sh *pb.ShardInfo, source uint64) error {
 	id := sh.Descriptor_.Id
@@ -107,11 +136,14 @@ func (v *clusterView) checkRemoval(sh *pb.ShardInfo, source uint64) error {
 		return nil
 	}
 	stay, live, _ := v.remainingVoters(sh, source)
+	drained := v.drainedNeeded(sh, source)
 	switch {
 	case stay == 0:
 		return invalidf(removing, "would leave shard %d without a voter; use `kiloraft shard move` instead", id)
 	case 2*live <= stay:
 		return invalidf(removing, "would leave shard %d without quorum: it would have %d voters, with only %d reachable", id, stay, live)
+	case len(drained) > 0:
+		return invalidf(removing, "would put the quorum of shard %d at risk, because %s", id, drainedText(drained))
 	case stay < v.votersWantedOn(sh, v.hostsBut(0)) && !v.placement().GetPaused():
 		return invalidf(removing, "would leave shard %d with %d voters, and placement would add one immediately; use `kiloraft shard move`, or run `kiloraft placement pause` first", id, stay)
 	}
@@ -202,7 +234,10 @@ func (v *clusterView) checkDrain(id uint64) error {
 	if v.hostsBut(id) == 0 {
 		return invalidf("node", "%d cannot be drained: no other node can take its leaders", id)
 	}
-	return v.checkStop(id)
+	if err := v.checkStop(id); err != nil || !v.metaSilent {
+		return err
+	}
+	return notReadyf("the meta shard did not respond in time, so other nodes may be drained; try again")
 }
 
 // checkStop returns an error that names the shards which would lose their majority if a node
@@ -213,7 +248,15 @@ func (v *clusterView) checkStop(id uint64) error {
 		return nil
 	}
 	why := "there are too few voters on other nodes; start more nodes, and wait until `kiloraft status` is healthy"
+	drained := slices.DeleteFunc(slices.Clone(silent), func(n uint64) bool {
+		return !v.isDrained(n) || v.reports[n] == nil
+	})
 	switch {
+	case len(drained) > 0:
+		why = drainedText(drained)
+	case len(silent) == 0 && len(v.shrinking) > 0:
+		why = fmt.Sprintf("they are losing their voters on %s; wait until that decommission has ended",
+			words.IDs("node", v.shrinking))
 	case len(silent) == 0:
 	case v.dependsOnUnheard(id):
 		why = fmt.Sprintf("shard leaders cannot reach %s; check the network between the nodes",
@@ -239,9 +282,9 @@ func (v *clusterView) lostByStop(id uint64) (lost, silent []uint64) {
 	return lost, slices.Compact(silent)
 }
 
-// votersMissing returns the nodes other than stopped whose voters of a shard are not connected, and
+// votersMissing returns the nodes other than stopped whose voters of a shard are drained or not connected, and
 // whether the shard has a majority without these and the stopped node. A joint configuration needs
-// two majorities.
+// two majorities, and so does a shard that is about to shrink.
 func (v *clusterView) votersMissing(sh *pb.ShardInfo, stopped uint64) (missing []uint64, majority bool) {
 	var before, after, beforeLeft, afterLeft int
 	affected := false
@@ -252,7 +295,7 @@ func (v *clusterView) votersMissing(sh *pb.ShardInfo, stopped uint64) (missing [
 		}
 		affected = affected || m.Node == stopped
 		left := 0
-		if m.Node != stopped && v.isConnected(sh, m) {
+		if m.Node != stopped && !v.isDrained(m.Node) && v.isConnected(sh, m) {
 			left = 1
 		} else if m.Node != stopped {
 			missing = append(missing, m.Node)
@@ -260,7 +303,7 @@ func (v *clusterView) votersMissing(sh *pb.ShardInfo, stopped uint64) (missing [
 		if role != shard.Incoming {
 			before, beforeLeft = before+1, beforeLeft+left
 		}
-		if role != shard.Outgoing {
+		if role != shard.Outgoing && !slices.Contains(v.shrinking, m.Node) {
 			after, afterLeft = after+1, afterLeft+left
 		}
 	}
@@ -319,6 +362,7 @@ func (v *clusterView) checkShrink(id uint64) error {
 		}
 		voters, answering, _ := v.remainingVoters(sh, 0)
 		stay, answer, silent := v.remainingVoters(sh, id)
+		drained := v.drainedNeeded(sh, id)
 		switch {
 		case 2*answering <= voters:
 			return refuse("has lost quorum, so its voters cannot be changed; start the unreachable nodes, " +
@@ -326,6 +370,8 @@ func (v *clusterView) checkShrink(id uint64) error {
 		case stay > 0 && 2*answer <= stay:
 			return refuse("would lose quorum, because node %d is unreachable; "+
 				"start that node, or decommission it first", silent)
+		case len(drained) > 0:
+			return refuse("could lose quorum, because %s", drainedText(drained))
 		case v.hostsBut(id) == 0:
 			return refuse("would lose its last voter on a serving node; start another node first")
 		}

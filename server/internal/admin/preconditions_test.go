@@ -89,6 +89,54 @@ func TestCheckDrainAndDecommission(t *testing.T) {
 	}
 }
 
+func TestNoCheckCountsOnADrainedNode(t *testing.T) {
+	view := func(voters int, unreachable []uint64, drained ...shard.NodeID) *clusterView {
+		states := map[shard.NodeID]shard.NodeState{}
+		for _, id := range drained {
+			states[id] = shard.Draining
+		}
+		return newView(6, states, unreachable, []uint64{1, 2, 3, 4, 5}[:voters]...)
+	}
+	unknown, shrinking, paused := view(3, nil), view(3, nil), view(3, nil, 2)
+	unknown.metaSilent, shrinking.shrinking = true, []uint64{3}
+	paused.reports[1].Placement = &pb.PlacementReport{Term: 1, Paused: true}
+	const undo = "node 2 is drained and may be stopped at any time; first restart that node, " +
+		"or run `kiloraft node drain 2 --undo`"
+	for _, c := range []struct {
+		name string
+		err  error
+		says string // "": it is allowed
+	}{
+		{"a second drain of three", view(3, nil, 2).checkDrain(1), undo},
+		{"the same drain again", view(3, nil, 1).checkDrain(1), ""},
+		{"a drain beside one that has stopped", view(3, []uint64{2}, 2).checkDrain(1), "start that node first"},
+		{"a drain beside one without a voter", view(3, nil, 6).checkDrain(1), ""},
+		{"a second drain of five", view(5, nil, 2).checkDrain(1), ""},
+		{"a third drain of five", view(5, nil, 2, 3).checkDrain(1), "nodes 2, 3 are drained"},
+		{"a second drain of five, with a node down", view(5, []uint64{3}, 2).checkDrain(1), undo},
+		{"a drain without the nodes' states", unknown.checkDrain(1), "other nodes may be drained"},
+		{"a drain while the shard shrinks", shrinking.checkDrain(1), "wait until that decommission has ended"},
+		{"a shrink of three", view(3, nil, 2).checkShrink(1), undo},
+		{"a shrink by the drained node", view(3, nil, 1).checkShrink(1), ""},
+		{"a shrink of five", view(5, nil, 2).checkShrink(1), ""},
+		{"a removal", paused.checkChange(&pb.ChangeReplicasRequest{Shard: 2, SourceNode: 3}), undo},
+		{"a removal of its replica", paused.checkChange(&pb.ChangeReplicasRequest{Shard: 2, SourceNode: 2}), ""},
+		{"a move", view(3, nil, 2).checkChange(&pb.ChangeReplicasRequest{Shard: 2, SourceNode: 3, TargetNode: 4}), ""},
+	} {
+		if (c.err == nil) != (c.says == "") || (c.err != nil && !strings.Contains(c.err.Error(), c.says)) {
+			t.Errorf("%s: %v, want %q", c.name, c.err, c.says)
+		}
+	}
+	if got := asMeta(view(5, nil, 2)).status().MayFail.Nodes; got != 1 {
+		t.Errorf("beside a drained node, %d of five may fail", got)
+	}
+	both := view(3, nil, 2, 3)
+	both.drains = map[uint64]uint64{2: 7, 3: 8}
+	if !both.dependsOnLaterDrain(2) || both.dependsOnLaterDrain(3) || both.dependsOnUnheard(3) {
+		t.Error("of two drains, only the earlier one must wait")
+	}
+}
+
 func TestCheckShrink(t *testing.T) {
 	for _, c := range []struct {
 		name string

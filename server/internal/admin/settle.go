@@ -51,5 +51,6 @@ func (v *clusterView) lacksOnlyLeaders() bool {
 // dependsOnUnheard reports whether a node cannot be stopped only because leaders do not hear other nodes that answer.
 func (v *clusterView) dependsOnUnheard(stopped uint64) bool {
 	_, silent := v.lostByStop(stopped)
-	return len(silent) > 0 && !slices.ContainsFunc(silent, func(id uint64) bool { return v.reports[id] == nil })
+	isAbsent := func(id uint64) bool { return v.reports[id] == nil || v.isDrained(id) }
+	return len(silent) > 0 && !slices.ContainsFunc(silent, isAbsent)
 }

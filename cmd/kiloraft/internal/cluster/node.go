@@ -179,7 +179,7 @@ func nodeDrainCommand(cc *cli.Context) *cobra.Command {
 		Long: "Move all leaders off a node so that you can stop it without causing requests to fail. The node " +
 			"keeps its existing replicas, but receives no leaders or new replicas until you restart it or run this " +
 			"command with --undo. Draining fails if a shard would lose quorum without the node, for example " +
-			"because another node is down." + waitHelp,
+			"because another node is down or drained." + waitHelp,
 		Example: `  kiloraft node drain 3
   kiloraft node drain 3 --undo`,
 		Args: cli.ArgumentNames(1, "ID"),
