@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -89,7 +90,7 @@ func TestAPrefixIsScatteredOnce(t *testing.T) {
 	for seed := range uint64(20) {
 		intN := rand.New(rand.NewPCG(seed, 0)).IntN
 		row := slices.Repeat([][]uint64{{1, 2, 3}}, 9)
-		_, targets := viewOfP(t, newRowView(nil, row...)).planScatter(intN)
+		_, targets, _ := viewOfP(t, newRowView(nil, row...)).planScatter(intN)
 		if len(targets) < 5 {
 			t.Fatalf("seed %d: only %v move", seed, targets)
 		}
@@ -100,10 +101,57 @@ func TestAPrefixIsScatteredOnce(t *testing.T) {
 			}
 			row[target.Shard-2] = nodes // panics for the shard behind the prefix
 		}
-		var r *pb.ScatterShardsResponse
-		if r, targets = viewOfP(t, newRowView(nil, row...)).planScatter(intN); len(targets)+len(r.Refused) > 0 {
-			t.Errorf("seed %d: %v is scattered again: %v, %v", seed, row, targets, r)
+		r, targets, err := viewOfP(t, newRowView(nil, row...)).planScatter(intN)
+		if err != nil || len(targets)+len(r.Refused) > 0 {
+			t.Errorf("seed %d: %v is scattered again: %v, %v, %v", seed, row, targets, r, err)
 		}
+	}
+}
+
+// withMoves gives the first shards that node 1 leads a learner on node 4, 5 or 6, as rebalancing does.
+func withMoves(v *clusterView, shards int) *clusterView {
+	for i, r := range v.reports[1].Replicas[:shards] {
+		d := r.Descriptor_
+		d.Replicas = append(d.Replicas, &pb.Replica{Id: 9, Node: uint64(4 + i%3), Role: uint32(shard.Learner)})
+	}
+	return v
+}
+
+func TestTheScatterOfAPrefixIsNotDoneWhileSkippedShardsMatter(t *testing.T) {
+	crowded := slices.Repeat([][]uint64{{1, 2, 3}}, 6)
+	even := slices.Repeat([][]uint64{{1, 2, 3}, {4, 5, 6}}, 3)
+	paused := withMoves(newRowView(nil, crowded...), 6)
+	paused.reports[1].Placement = &pb.PlacementReport{Term: 1, Paused: true}
+	for _, c := range []struct {
+		name string
+		v    *clusterView
+		want string
+	}{
+		{"all shards move", withMoves(newRowView(nil, crowded...), 6), "wait"},
+		{"most shards move", withMoves(newRowView(nil, crowded...), 5), "repeat"},
+		{"the moves are paused", paused, "fail"},
+		{"their targets are down", withMoves(newRowView([]uint64{4, 5, 6}, crowded...), 6), "fail"},
+		{"a voter is down", newRowView([]uint64{3}, crowded...), "fail"},
+		{"a voter of an even prefix is down", newRowView([]uint64{3}, even...), "done"},
+		{"a shard of an even prefix moves", withMoves(newRowView(nil, even...), 1), "done"},
+	} {
+		r, _, err := viewOfP(t, c.v).planScatter(rand.New(rand.NewPCG(1, 0)).IntN)
+		got := "done"
+		if _, wait := errors.AsType[*shard.NotReadyError](err); wait {
+			got = "wait"
+		} else if err != nil {
+			got = "fail"
+		} else if len(r.Refused) > 0 {
+			got = "repeat"
+		}
+		if got != c.want {
+			t.Errorf("%s: %s, want %s: %v, %v", c.name, got, c.want, r, err)
+		}
+	}
+	one := catalog.Operation{ID: 7, Shard: 2, Nodes: []shard.NodeID{4, 5, 6}, State: catalog.OperationRunning}
+	r := viewOfP(t, newRowView(nil, crowded...), one).runningScatter(rand.New(rand.NewPCG(1, 0)).IntN)
+	if len(r.Operations) != 1 || len(r.Refused) != 5 {
+		t.Errorf("beside the scatter of one shard: %v", r)
 	}
 }
 
@@ -124,7 +172,7 @@ func TestOnlyASplitAtOneKeyLeavesHalves(t *testing.T) {
 func TestUnevenLeadersOfAPrefixMoveNoReplicas(t *testing.T) {
 	row := slices.Repeat([][]uint64{{1, 2, 3}, {4, 5, 6}}, 3)
 	p := viewOfP(t, newRowView(nil, row...))
-	_, targets := p.planScatter(rand.New(rand.NewPCG(1, 0)).IntN)
+	_, targets, _ := p.planScatter(rand.New(rand.NewPCG(1, 0)).IntN)
 	for _, target := range targets {
 		first := shard.NodeID(row[target.Shard-2][0])
 		if slices.Min(target.Nodes) != first || slices.Max(target.Nodes) != first+2 {
@@ -170,7 +218,7 @@ func TestTheScatterOfAPrefixKeepsTheNodesAndTheLeaderOfAPin(t *testing.T) {
 	} {
 		for seed := range uint64(20) {
 			p := withPin(viewOfP(t, newRowView(nil, row...)), "p1", 1, 1, 2, 3, 4, 5)
-			_, targets := p.planScatter(rand.New(rand.NewPCG(seed, 0)).IntN)
+			_, targets, _ := p.planScatter(rand.New(rand.NewPCG(seed, 0)).IntN)
 			nodes := nodesByShard(targets)[3]
 			if len(targets) == 0 || (nodes != nil && (nodes[0] != 1 || slices.Contains(nodes, 6))) {
 				t.Errorf("%s, seed %d: %v", name, seed, targets)

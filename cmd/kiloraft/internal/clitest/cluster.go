@@ -45,6 +45,7 @@ type Cluster struct {
 	OnUsage        func(*kiloraftpb.UsageRequest) (*kiloraftpb.UsageResponse, error)
 	OnChange       func(*kiloraftpb.ChangeReplicasRequest) (*kiloraftpb.OperationResponse, error)
 	OnScatter      func(*kiloraftpb.ScatterShardsRequest) (*kiloraftpb.ScatterShardsResponse, error)
+	OnPrefix       func(*kiloraftpb.PrefixRequest) (*kiloraftpb.ScatterShardsResponse, error) // ScatterPrefix
 	OnSplit        func(*kiloraftpb.SplitShardRequest) (*kiloraftpb.SplitShardResponse, error)
 	OnMerge        func(*kiloraftpb.MergeShardsRequest) (*kiloraftpb.MergeShardsResponse, error)
 	OnUnsplit      func(*kiloraftpb.UnsplitShardsRequest) (*kiloraftpb.UnsplitShardsResponse, error)
@@ -110,6 +111,10 @@ func (f *Cluster) answer(ctx context.Context, request any, unimplemented grpc.Un
 		return f.OnChange(q)
 	case *kiloraftpb.ScatterShardsRequest:
 		return f.OnScatter(q)
+	case *kiloraftpb.PrefixRequest:
+		if f.OnPrefix != nil {
+			return f.OnPrefix(q)
+		}
 	case *kiloraftpb.SplitShardRequest:
 		return f.OnSplit(q)
 	case *kiloraftpb.MergeShardsRequest:

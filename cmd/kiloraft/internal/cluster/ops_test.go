@@ -135,6 +135,31 @@ func TestScatterWaitsForItsOperations(t *testing.T) {
 	}
 }
 
+func TestTheScatterOfAPrefixGoesOnUntilNoShardIsLeftOut(t *testing.T) {
+	t.Parallel()
+	for _, stuck := range []bool{false, true} {
+		var calls atomic.Int32
+		s, address := serveOperations(t, "done")
+		s.enableScatter()
+		s.OnPrefix = func(*kiloraftpb.PrefixRequest) (*kiloraftpb.ScatterShardsResponse, error) {
+			switch calls.Add(1) {
+			case 1:
+				return nil, &shard.NotReadyError{Reason: "shard 3 cannot be scattered yet"}
+			case 2:
+				return s.OnScatter(&kiloraftpb.ScatterShardsRequest{}) // it leaves out shard 3
+			}
+			if stuck {
+				return &kiloraftpb.ScatterShardsResponse{Refused: []*kiloraftpb.PlacementNote{{Id: 3, Text: "no"}}}, nil
+			}
+			return &kiloraftpb.ScatterShardsResponse{}, nil
+		}
+		r := clitest.Command{}.Run(t, "shard", "scatter", "--prefix", "p/", "--endpoints", address)
+		if calls.Load() != 3 || (r.Code == cli.ExitFailed) != stuck || strings.Contains(r.Stderr, "stays") != stuck {
+			t.Errorf("stuck: %v, after %d calls: %+v", stuck, calls.Load(), r)
+		}
+	}
+}
+
 func TestCommandsWaitForTheirOperations(t *testing.T) {
 	cputest.Long(t)
 	_, address := serveOperations(t, "done")

@@ -2,8 +2,10 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -11,6 +13,8 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/words"
+	"github.com/kiloraft/kiloraft/network/retry"
 	"github.com/kiloraft/kiloraft/placement/pins"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -23,6 +27,8 @@ func shardScatterCommand(cc *cli.Context) *cobra.Command {
 			"spread as widely as node localities allow, with data and load balanced across nodes. Within these " +
 			"constraints, nodes are chosen at random. Moving a replica copies its data to the new node.\n\n" +
 			"With --prefix, only the shards of that prefix move, and only if that spreads them more evenly. " +
+			"The command waits for shards that placement is still moving, and fails if a shard that cannot move " +
+			"keeps the prefix from being spread. " +
 			"Pinned shards move only among the nodes of their pin." + waitHelp,
 		Example: `  kiloraft shard scatter 2
   kiloraft shard scatter --dry-run
@@ -32,41 +38,76 @@ func shardScatterCommand(cc *cli.Context) *cobra.Command {
 		"To scatter all shards, leave it out")
 	dryRun := cli.AddDryRunFlag(cmd)
 	selector := addShardSelector(cmd)
-	begin := func(ctx context.Context, c *connection.Conn, args []string) (*kiloraftpb.ScatterShardsResponse, error) {
+	cmd.RunE = cc.WaitOnCluster(func(ctx context.Context, c *connection.Conn, args []string) error {
 		switch prefix, err := parsePrefix(); {
 		case err != nil:
-			return nil, err
+			return err
 		case prefix != nil && selector.isSet(args):
-			return nil, cli.Usagef("pass ID, --key or --prefix, but only one of them")
+			return cli.Usagef("pass ID, --key or --prefix, but only one of them")
 		case prefix != nil:
-			request := &kiloraftpb.PrefixRequest{Prefix: prefix, DryRun: *dryRun}
-			response, err := connection.CallAdmin(ctx, c, kiloraftpb.AdminClient.ScatterPrefix, request)
-			if err == nil {
-				notePins(ctx, cc, c, prefix)
-			}
-			return response, explainOldNode(err)
+			return scatterPrefix(ctx, cc, c, &kiloraftpb.PrefixRequest{Prefix: prefix, DryRun: *dryRun})
 		}
 		id, err := selector.findID(ctx, c, args)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		request := &kiloraftpb.ScatterShardsRequest{Shard: id, DryRun: *dryRun}
-		return connection.CallAdmin(ctx, c, kiloraftpb.AdminClient.ScatterShards, request)
-	}
-	cmd.RunE = cc.WaitOnCluster(func(ctx context.Context, c *connection.Conn, args []string) error {
-		response, err := begin(ctx, c, args)
+		response, err := connection.CallAdmin(ctx, c, kiloraftpb.AdminClient.ScatterShards, request)
 		if err != nil {
 			return err
 		}
-		for _, refusal := range response.GetRefused() {
-			fmt.Fprintf(cc.Stderr, "shard %d stays where it is: %s\n", refusal.GetId(), refusal.GetText())
+		if !*dryRun {
+			if err := waitForScatter(ctx, cc, c, response.GetOperations()); err != nil {
+				return err
+			}
 		}
-		if *dryRun {
-			return printScatter(cc, response.GetOperations(), true)
-		}
-		return waitForScatter(ctx, cc, c, response.GetOperations())
+		return finishScatter(cc, response.GetOperations(), response, *dryRun)
 	})
 	return cmd
+}
+
+// scatterPrefix repeats the scatter of a prefix for as long as it has to leave out shards and can move others.
+func scatterPrefix(ctx context.Context, cc *cli.Context, c *connection.Conn, request *kiloraftpb.PrefixRequest) error {
+	var ended []*kiloraftpb.Operation
+	for {
+		response, err := beginScatterOfPrefix(ctx, cc, c, request)
+		if err != nil {
+			return err
+		}
+		if ended == nil {
+			notePins(ctx, cc, c, request.Prefix)
+		}
+		operations := response.GetOperations()
+		if request.DryRun {
+			return finishScatter(cc, operations, response, true)
+		}
+		if err := waitForScatter(ctx, cc, c, operations); err != nil {
+			return err
+		}
+		ended = append(ended, operations...)
+		if len(response.GetRefused()) == 0 || len(operations) == 0 || scatterFailure(operations) != nil {
+			return finishScatter(cc, ended, response, false)
+		}
+	}
+}
+
+// beginScatterOfPrefix waits while placement is changing the only shards whose move would help.
+func beginScatterOfPrefix(
+	ctx context.Context, cc *cli.Context, c *connection.Conn, request *kiloraftpb.PrefixRequest,
+) (*kiloraftpb.ScatterShardsResponse, error) {
+	for said := false; ; said = true {
+		asked := time.Now()
+		response, err := connection.CallAdmin(ctx, c, kiloraftpb.AdminClient.ScatterPrefix, request)
+		if _, changing := errors.AsType[*shard.NotReadyError](err); !changing {
+			return response, explainOldNode(err)
+		}
+		if !said {
+			cc.PrintMessage("waiting, because %v", err)
+		}
+		if end := retry.Sleep(ctx, max(c.PollPause(time.Since(asked)), operationPollInterval)); end != nil {
+			return nil, fmt.Errorf("%w, and the prefix is not spread yet: %v", end, err)
+		}
+	}
 }
 
 // notePins names the pins that limit the scatter of a prefix. The command has begun its work, so an error is ignored.
@@ -84,20 +125,34 @@ func notePins(ctx context.Context, cc *cli.Context, c *connection.Conn, prefix [
 	})
 }
 
-// waitForScatter waits until all operations have ended, and prints them. It fails if one of
-// them has not ended well.
+// waitForScatter waits until all operations have ended, and updates them.
 func waitForScatter(ctx context.Context, cc *cli.Context, c *connection.Conn, operations []*kiloraftpb.Operation) error {
 	progress := cc.NewProgress()
-	err := awaitOperations(ctx, c, operations, func(running int) {
+	defer progress.Clear()
+	return awaitOperations(ctx, c, operations, func(running int) {
 		progress.ShowRemaining("scattering shards", uint64(running), "shards")
 	})
-	progress.Clear()
-	if err != nil {
+}
+
+// finishScatter prints the operations, and the shards that the last response has left out. It fails if an operation has
+// not ended well, or if that response has left out shards and moved none.
+func finishScatter(
+	cc *cli.Context, operations []*kiloraftpb.Operation, last *kiloraftpb.ScatterShardsResponse, dryRun bool,
+) error {
+	for _, refusal := range last.GetRefused() {
+		fmt.Fprintf(cc.Stderr, "shard %d stays where it is: %s\n", refusal.GetId(), refusal.GetText())
+	}
+	if refused := len(last.GetRefused()); refused > 0 && len(last.GetOperations()) == 0 {
+		return fmt.Errorf("%s cannot be scattered now; see `kiloraft placement explain`",
+			words.Plural(refused, "shard"))
+	}
+	if err := printScatter(cc, operations, dryRun); err != nil || dryRun {
 		return err
 	}
-	if err := printScatter(cc, operations, false); err != nil {
-		return err
-	}
+	return scatterFailure(operations)
+}
+
+func scatterFailure(operations []*kiloraftpb.Operation) error {
 	for _, op := range operations {
 		if op.GetState() != operationDone {
 			return operationError(op)
