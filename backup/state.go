@@ -23,8 +23,8 @@ const (
 
 // state is what a cluster has besides its keys. It has no revisions and no events, so it is polled.
 //
-// Settings, policy and limits are read before every timestamp. Shards, leases and pins are listed less often: a restore
-// does not need the newest borders or pins, and the files of keys and events have the leases that these name.
+// Settings, policy, limits and pins are read before every timestamp. Shards and leases are listed less often: a restore
+// does not need the newest borders, and the files of keys and events have the leases that these name.
 type state struct {
 	settings, policy, limits, shards, leases, pins section
 	// presence writes nothing. It notices a bucket that was emptied, where new files would still be accepted.
@@ -60,8 +60,8 @@ func (s *state) init(c *chain) {
 	s.presence.task, s.presence.read = "find the repository", c.findRepository
 }
 
-func (s *state) frequent() []*section { return []*section{&s.settings, &s.policy, &s.limits} }
-func (s *state) listed() []*section   { return []*section{&s.presence, &s.shards, &s.leases, &s.pins} }
+func (s *state) frequent() []*section { return []*section{&s.settings, &s.policy, &s.limits, &s.pins} }
+func (s *state) listed() []*section   { return []*section{&s.presence, &s.shards, &s.leases} }
 func (s *state) all() []*section      { return append(s.listed(), s.frequent()...) }
 
 // listingGrace is how long a listing may be overdue before the record stops to call newer revisions restorable.

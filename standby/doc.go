@@ -7,7 +7,7 @@
 // then turns one watch of all keys into pieces. If there are no events to follow, it sends the difference of two scans.
 // The first copy is such a difference. It reads at advancing revisions, so it outlasts the source's history
 // (difference.go), and the next session resumes it (difference_resume.go). Leases, users, limits and
-// compactions are polled.
+// compactions are polled. Locality pins are read before the rows that they may cover are written (pins.go).
 //
 // The copy reads each page of keys at a recent revision, while a watch updates the keys that it has passed.
 //
@@ -44,6 +44,7 @@
 //   - A session's requests carry the record's sequence number. So a second process ends the session, and harms nothing.
 //   - Nothing that a source has sent reaches a whole standby before that source is known to have its history.
 //   - A difference has every key below its cursor as the source has it at the difference's revision.
+//   - A row that the source has pinned to a locality is sent only when its shard has all replicas there.
 //   - Each lease that a key of a whole standby names has a record there.
 //   - A fence is lifted only after the standby has recorded that its attempt is over, or that it is not drained.
 //   - Users that anybody could have changed under a fence are copied only on the operator's word (frozen_users.go).

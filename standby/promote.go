@@ -150,6 +150,7 @@ func (s *session) finish(ctx context.Context, last shard.Revision, finishUsers f
 	var tasks errgroup.Group
 	tasks.Go(func() error { return s.leases.sync(ctx, rereadNamed) })
 	tasks.Go(func() error { return finishUsers(ctx) })
+	tasks.Go(func() error { return s.syncPins(ctx, last) })
 	tasks.Go(func() error {
 		_, err := checkSource(ctx, s.cfg.Standby, s.source, s.status())
 		return err

@@ -77,6 +77,9 @@ func (p *promotion) checkNewAttempt(ctx context.Context) error {
 	if _, err := p.source.listLeases(ctx); err != nil {
 		return err
 	}
+	if err := checkPins(ctx, p.cfg, p.source, p.status); err != nil {
+		return err
+	}
 	standby, err := p.cfg.Standby.nodes.Status(ctx, &kiloraftpb.StatusRequest{})
 	for _, problem := range standby.GetProblems() {
 		p.cfg.Say("warning: the standby reports: " + problem)

@@ -97,6 +97,9 @@ func Run(ctx context.Context, cfg Config) error {
 	if _, err := source.access(ctx, accessAgeMax); err != nil {
 		return err
 	}
+	if err := checkPins(ctx, cfg, source, status); err != nil {
+		return err
+	}
 	for ; ; _ = retry.Sleep(ctx, retryInterval) {
 		switch err := runSession(ctx, h); {
 		case ctx.Err() != nil:

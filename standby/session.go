@@ -76,7 +76,9 @@ type session struct {
 	leases    *leases
 	access    *pb.Access     // that was written last
 	compacted shard.Revision // the standby has compacted at least up to it
+	pins      sourcePins
 
+	asked        atomic.Uint64 // a recent answer of ask
 	failingPolls atomic.Int32
 }
 
@@ -112,6 +114,9 @@ func (s *session) isCopying() bool { return standbykeeper.Mode(s.status().Record
 func (s *session) ask(ctx context.Context) (*pb.Checkpoint, error) {
 	now := s.now()
 	newest, err := newestRevision(ctx, s.source, s.position())
+	if err == nil {
+		s.asked.Store(uint64(newest))
+	}
 	return &pb.Checkpoint{Revision: uint64(newest), Time: now}, err
 }
 
@@ -155,6 +160,9 @@ func (p *piece) add(row shard.Row) {
 func (p *piece) isFull() bool { return p.bytes >= standbykeeper.PieceBytes }
 
 func (s *session) write(ctx context.Context, p piece) error {
+	if err := s.awaitPins(ctx, p.rows); err != nil {
+		return err
+	}
 	if err := s.leases.provide(ctx, p.rows); err != nil {
 		return err
 	}

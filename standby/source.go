@@ -11,6 +11,7 @@ import (
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	pb "github.com/kiloraft/kiloraft/api/standbypb"
 	"github.com/kiloraft/kiloraft/migrate/etcdimport"
+	"github.com/kiloraft/kiloraft/placement/pins"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -33,6 +34,8 @@ type Config struct {
 	AwaitConfirmation func(context.Context) bool
 	// AssumeStopped lets a promotion without AwaitConfirmation go on as soon as all members of etcd are down.
 	AssumeStopped bool
+	// SkipPins copies none of the source's pins, and so accepts what bulkload.ErrPins refuses.
+	SkipPins bool
 	// AcceptUserChanges trusts the users of a source whose fence lets anybody change them.
 	AcceptUserChanges bool
 }
@@ -88,6 +91,7 @@ type Source interface {
 	findLeases(ctx context.Context, ids []uint64) (leaseSet, error)
 	// access returns users, roles and limits, which may be ageMax old.
 	access(ctx context.Context, ageMax time.Duration) (*pb.Access, error)
+	listPins(context.Context) (*pins.Set, error)
 
 	// connections returns how many were made to the source.
 	connections() uint64

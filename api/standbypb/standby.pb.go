@@ -181,6 +181,7 @@ type Record struct {
 	Stopped       string      `protobuf:"bytes,19,opt,name=stopped,proto3" json:"stopped,omitempty"`                              // why a process has refused the source since
 	LastRequest   uint64      `protobuf:"fixed64,20,opt,name=last_request,json=lastRequest,proto3" json:"last_request,omitempty"` // the ID of the request that has raised the sequence
 	Copied        *Copied     `protobuf:"bytes,21,opt,name=copied,proto3" json:"copied,omitempty"`                                // of the first copy, since the last attachment
+	Pins          *Pins       `protobuf:"bytes,22,opt,name=pins,proto3" json:"pins,omitempty"`                                    // that were copied from the source; since cluster version 16
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -362,6 +363,58 @@ func (x *Record) GetCopied() *Copied {
 	return nil
 }
 
+func (x *Record) GetPins() *Pins {
+	if x != nil {
+		return x.Pins
+	}
+	return nil
+}
+
+// Pins have only a prefix and a locality. While a pin changes, its prefix is listed twice.
+type Pins struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Pins          []*kiloraftpb.Pin      `protobuf:"bytes,1,rep,name=pins,proto3" json:"pins,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Pins) Reset() {
+	*x = Pins{}
+	mi := &file_api_standbypb_standby_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Pins) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Pins) ProtoMessage() {}
+
+func (x *Pins) ProtoReflect() protoreflect.Message {
+	mi := &file_api_standbypb_standby_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Pins.ProtoReflect.Descriptor instead.
+func (*Pins) Descriptor() ([]byte, []int) {
+	return file_api_standbypb_standby_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Pins) GetPins() []*kiloraftpb.Pin {
+	if x != nil {
+		return x.Pins
+	}
+	return nil
+}
+
 // Copied is the progress of a copy: the standby has all keys below the cursor as the source has them at the revision.
 type Copied struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
@@ -377,7 +430,7 @@ type Copied struct {
 
 func (x *Copied) Reset() {
 	*x = Copied{}
-	mi := &file_api_standbypb_standby_proto_msgTypes[1]
+	mi := &file_api_standbypb_standby_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -389,7 +442,7 @@ func (x *Copied) String() string {
 func (*Copied) ProtoMessage() {}
 
 func (x *Copied) ProtoReflect() protoreflect.Message {
-	mi := &file_api_standbypb_standby_proto_msgTypes[1]
+	mi := &file_api_standbypb_standby_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -402,7 +455,7 @@ func (x *Copied) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Copied.ProtoReflect.Descriptor instead.
 func (*Copied) Descriptor() ([]byte, []int) {
-	return file_api_standbypb_standby_proto_rawDescGZIP(), []int{1}
+	return file_api_standbypb_standby_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Copied) GetCursor() []byte {
@@ -462,7 +515,7 @@ type Continuity struct {
 
 func (x *Continuity) Reset() {
 	*x = Continuity{}
-	mi := &file_api_standbypb_standby_proto_msgTypes[2]
+	mi := &file_api_standbypb_standby_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -474,7 +527,7 @@ func (x *Continuity) String() string {
 func (*Continuity) ProtoMessage() {}
 
 func (x *Continuity) ProtoReflect() protoreflect.Message {
-	mi := &file_api_standbypb_standby_proto_msgTypes[2]
+	mi := &file_api_standbypb_standby_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -487,7 +540,7 @@ func (x *Continuity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Continuity.ProtoReflect.Descriptor instead.
 func (*Continuity) Descriptor() ([]byte, []int) {
-	return file_api_standbypb_standby_proto_rawDescGZIP(), []int{2}
+	return file_api_standbypb_standby_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Continuity) GetProcesses() []*Process {
@@ -536,7 +589,7 @@ type Process struct {
 
 func (x *Process) Reset() {
 	*x = Process{}
-	mi := &file_api_standbypb_standby_proto_msgTypes[3]
+	mi := &file_api_standbypb_standby_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -548,7 +601,7 @@ func (x *Process) String() string {
 func (*Process) ProtoMessage() {}
 
 func (x *Process) ProtoReflect() protoreflect.Message {
-	mi := &file_api_standbypb_standby_proto_msgTypes[3]
+	mi := &file_api_standbypb_standby_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -561,7 +614,7 @@ func (x *Process) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Process.ProtoReflect.Descriptor instead.
 func (*Process) Descriptor() ([]byte, []int) {
-	return file_api_standbypb_standby_proto_rawDescGZIP(), []int{3}
+	return file_api_standbypb_standby_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Process) GetMember() uint64 {
@@ -596,7 +649,7 @@ type Checkpoint struct {
 
 func (x *Checkpoint) Reset() {
 	*x = Checkpoint{}
-	mi := &file_api_standbypb_standby_proto_msgTypes[4]
+	mi := &file_api_standbypb_standby_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -608,7 +661,7 @@ func (x *Checkpoint) String() string {
 func (*Checkpoint) ProtoMessage() {}
 
 func (x *Checkpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_api_standbypb_standby_proto_msgTypes[4]
+	mi := &file_api_standbypb_standby_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -621,7 +674,7 @@ func (x *Checkpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checkpoint.ProtoReflect.Descriptor instead.
 func (*Checkpoint) Descriptor() ([]byte, []int) {
-	return file_api_standbypb_standby_proto_rawDescGZIP(), []int{4}
+	return file_api_standbypb_standby_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Checkpoint) GetRevision() uint64 {
@@ -657,7 +710,7 @@ type Source struct {
 
 func (x *Source) Reset() {
 	*x = Source{}
-	mi := &file_api_standbypb_standby_proto_msgTypes[5]
+	mi := &file_api_standbypb_standby_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -669,7 +722,7 @@ func (x *Source) String() string {
 func (*Source) ProtoMessage() {}
 
 func (x *Source) ProtoReflect() protoreflect.Message {
-	mi := &file_api_standbypb_standby_proto_msgTypes[5]
+	mi := &file_api_standbypb_standby_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -682,7 +735,7 @@ func (x *Source) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Source.ProtoReflect.Descriptor instead.
 func (*Source) Descriptor() ([]byte, []int) {
-	return file_api_standbypb_standby_proto_rawDescGZIP(), []int{5}
+	return file_api_standbypb_standby_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Source) GetId() string {
@@ -723,7 +776,7 @@ type Fence struct {
 
 func (x *Fence) Reset() {
 	*x = Fence{}
-	mi := &file_api_standbypb_standby_proto_msgTypes[6]
+	mi := &file_api_standbypb_standby_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -735,7 +788,7 @@ func (x *Fence) String() string {
 func (*Fence) ProtoMessage() {}
 
 func (x *Fence) ProtoReflect() protoreflect.Message {
-	mi := &file_api_standbypb_standby_proto_msgTypes[6]
+	mi := &file_api_standbypb_standby_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -748,7 +801,7 @@ func (x *Fence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fence.ProtoReflect.Descriptor instead.
 func (*Fence) Descriptor() ([]byte, []int) {
-	return file_api_standbypb_standby_proto_rawDescGZIP(), []int{6}
+	return file_api_standbypb_standby_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Fence) GetStandby() string {
@@ -777,7 +830,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_api_standbypb_standby_proto_msgTypes[7]
+	mi := &file_api_standbypb_standby_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -789,7 +842,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_api_standbypb_standby_proto_msgTypes[7]
+	mi := &file_api_standbypb_standby_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -802,7 +855,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_api_standbypb_standby_proto_rawDescGZIP(), []int{7}
+	return file_api_standbypb_standby_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Hold) GetStandby() string {
@@ -835,7 +888,7 @@ type GetRequest struct {
 
 func (x *GetRequest) Reset() {
 	*x = GetRequest{}
-	mi := &file_api_standbypb_standby_proto_msgTypes[8]
+	mi := &file_api_standbypb_standby_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -847,7 +900,7 @@ func (x *GetRequest) String() string {
 func (*GetRequest) ProtoMessage() {}
 
 func (x *GetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_standbypb_standby_proto_msgTypes[8]
+	mi := &file_api_standbypb_standby_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -860,7 +913,7 @@ func (x *GetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRequest.ProtoReflect.Descriptor instead.
 func (*GetRequest) Descriptor() ([]byte, []int) {
-	return file_api_standbypb_standby_proto_rawDescGZIP(), []int{8}
+	return file_api_standbypb_standby_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GetRequest) GetSettle() bool {
@@ -882,7 +935,7 @@ type Status struct {
 
 func (x *Status) Reset() {
 	*x = Status{}
-	mi := &file_api_standbypb_standby_proto_msgTypes[9]
+	mi := &file_api_standbypb_standby_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -894,7 +947,7 @@ func (x *Status) String() string {
 func (*Status) ProtoMessage() {}
 
 func (x *Status) ProtoReflect() protoreflect.Message {
-	mi := &file_api_standbypb_standby_proto_msgTypes[9]
+	mi := &file_api_standbypb_standby_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -907,7 +960,7 @@ func (x *Status) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Status.ProtoReflect.Descriptor instead.
 func (*Status) Descriptor() ([]byte, []int) {
-	return file_api_standbypb_standby_proto_rawDescGZIP(), []int{9}
+	return file_api_standbypb_standby_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Status) GetRecord() *Record {
@@ -947,6 +1000,7 @@ type AdvanceRequest struct {
 	//	*AdvanceRequest_Piece
 	//	*AdvanceRequest_Leases
 	//	*AdvanceRequest_Hold
+	//	*AdvanceRequest_Pins
 	Change        isAdvanceRequest_Change `protobuf_oneof:"change"`
 	Id            uint64                  `protobuf:"fixed64,6,opt,name=id,proto3" json:"id,omitempty"` // random, and the same in a repeated call; 0: none
 	Continuity    *Continuity             `protobuf:"bytes,7,opt,name=continuity,proto3" json:"continuity,omitempty"`
@@ -957,7 +1011,7 @@ type AdvanceRequest struct {
 
 func (x *AdvanceRequest) Reset() {
 	*x = AdvanceRequest{}
-	mi := &file_api_standbypb_standby_proto_msgTypes[10]
+	mi := &file_api_standbypb_standby_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -969,7 +1023,7 @@ func (x *AdvanceRequest) String() string {
 func (*AdvanceRequest) ProtoMessage() {}
 
 func (x *AdvanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_standbypb_standby_proto_msgTypes[10]
+	mi := &file_api_standbypb_standby_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -982,7 +1036,7 @@ func (x *AdvanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceRequest.ProtoReflect.Descriptor instead.
 func (*AdvanceRequest) Descriptor() ([]byte, []int) {
-	return file_api_standbypb_standby_proto_rawDescGZIP(), []int{10}
+	return file_api_standbypb_standby_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *AdvanceRequest) GetSequence() uint64 {
@@ -1035,6 +1089,15 @@ func (x *AdvanceRequest) GetHold() *Hold {
 	return nil
 }
 
+func (x *AdvanceRequest) GetPins() *Pins {
+	if x != nil {
+		if x, ok := x.Change.(*AdvanceRequest_Pins); ok {
+			return x.Pins
+		}
+	}
+	return nil
+}
+
 func (x *AdvanceRequest) GetId() uint64 {
 	if x != nil {
 		return x.Id
@@ -1076,6 +1139,10 @@ type AdvanceRequest_Hold struct {
 	Hold *Hold `protobuf:"bytes,5,opt,name=hold,proto3,oneof"`
 }
 
+type AdvanceRequest_Pins struct {
+	Pins *Pins `protobuf:"bytes,9,opt,name=pins,proto3,oneof"` // replaces the list in the record; only from cluster version 16 on
+}
+
 func (*AdvanceRequest_Attach) isAdvanceRequest_Change() {}
 
 func (*AdvanceRequest_Piece) isAdvanceRequest_Change() {}
@@ -1083,6 +1150,8 @@ func (*AdvanceRequest_Piece) isAdvanceRequest_Change() {}
 func (*AdvanceRequest_Leases) isAdvanceRequest_Change() {}
 
 func (*AdvanceRequest_Hold) isAdvanceRequest_Change() {}
+
+func (*AdvanceRequest_Pins) isAdvanceRequest_Change() {}
 
 type Piece struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -1096,7 +1165,7 @@ type Piece struct {
 
 func (x *Piece) Reset() {
 	*x = Piece{}
-	mi := &file_api_standbypb_standby_proto_msgTypes[11]
+	mi := &file_api_standbypb_standby_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1108,7 +1177,7 @@ func (x *Piece) String() string {
 func (*Piece) ProtoMessage() {}
 
 func (x *Piece) ProtoReflect() protoreflect.Message {
-	mi := &file_api_standbypb_standby_proto_msgTypes[11]
+	mi := &file_api_standbypb_standby_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1121,7 +1190,7 @@ func (x *Piece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Piece.ProtoReflect.Descriptor instead.
 func (*Piece) Descriptor() ([]byte, []int) {
-	return file_api_standbypb_standby_proto_rawDescGZIP(), []int{11}
+	return file_api_standbypb_standby_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Piece) GetRows() []byte {
@@ -1162,7 +1231,7 @@ type Leases struct {
 
 func (x *Leases) Reset() {
 	*x = Leases{}
-	mi := &file_api_standbypb_standby_proto_msgTypes[12]
+	mi := &file_api_standbypb_standby_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1174,7 +1243,7 @@ func (x *Leases) String() string {
 func (*Leases) ProtoMessage() {}
 
 func (x *Leases) ProtoReflect() protoreflect.Message {
-	mi := &file_api_standbypb_standby_proto_msgTypes[12]
+	mi := &file_api_standbypb_standby_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1187,7 +1256,7 @@ func (x *Leases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leases.ProtoReflect.Descriptor instead.
 func (*Leases) Descriptor() ([]byte, []int) {
-	return file_api_standbypb_standby_proto_rawDescGZIP(), []int{12}
+	return file_api_standbypb_standby_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Leases) GetLeases() []*Lease {
@@ -1216,7 +1285,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_api_standbypb_standby_proto_msgTypes[13]
+	mi := &file_api_standbypb_standby_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1228,7 +1297,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_api_standbypb_standby_proto_msgTypes[13]
+	mi := &file_api_standbypb_standby_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1241,7 +1310,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_api_standbypb_standby_proto_rawDescGZIP(), []int{13}
+	return file_api_standbypb_standby_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Lease) GetId() uint64 {
@@ -1286,7 +1355,7 @@ type SwitchRequest struct {
 
 func (x *SwitchRequest) Reset() {
 	*x = SwitchRequest{}
-	mi := &file_api_standbypb_standby_proto_msgTypes[14]
+	mi := &file_api_standbypb_standby_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1298,7 +1367,7 @@ func (x *SwitchRequest) String() string {
 func (*SwitchRequest) ProtoMessage() {}
 
 func (x *SwitchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_standbypb_standby_proto_msgTypes[14]
+	mi := &file_api_standbypb_standby_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1311,7 +1380,7 @@ func (x *SwitchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchRequest.ProtoReflect.Descriptor instead.
 func (*SwitchRequest) Descriptor() ([]byte, []int) {
-	return file_api_standbypb_standby_proto_rawDescGZIP(), []int{14}
+	return file_api_standbypb_standby_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SwitchRequest) GetStep() Step {
@@ -1368,7 +1437,7 @@ type Access struct {
 
 func (x *Access) Reset() {
 	*x = Access{}
-	mi := &file_api_standbypb_standby_proto_msgTypes[15]
+	mi := &file_api_standbypb_standby_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1380,7 +1449,7 @@ func (x *Access) String() string {
 func (*Access) ProtoMessage() {}
 
 func (x *Access) ProtoReflect() protoreflect.Message {
-	mi := &file_api_standbypb_standby_proto_msgTypes[15]
+	mi := &file_api_standbypb_standby_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1393,7 +1462,7 @@ func (x *Access) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Access.ProtoReflect.Descriptor instead.
 func (*Access) Descriptor() ([]byte, []int) {
-	return file_api_standbypb_standby_proto_rawDescGZIP(), []int{15}
+	return file_api_standbypb_standby_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Access) GetAttempt() uint64 {
@@ -1435,7 +1504,7 @@ type ScanRequest struct {
 
 func (x *ScanRequest) Reset() {
 	*x = ScanRequest{}
-	mi := &file_api_standbypb_standby_proto_msgTypes[16]
+	mi := &file_api_standbypb_standby_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1447,7 +1516,7 @@ func (x *ScanRequest) String() string {
 func (*ScanRequest) ProtoMessage() {}
 
 func (x *ScanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_standbypb_standby_proto_msgTypes[16]
+	mi := &file_api_standbypb_standby_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1460,7 +1529,7 @@ func (x *ScanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRequest.ProtoReflect.Descriptor instead.
 func (*ScanRequest) Descriptor() ([]byte, []int) {
-	return file_api_standbypb_standby_proto_rawDescGZIP(), []int{16}
+	return file_api_standbypb_standby_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ScanRequest) GetRevision() uint64 {
@@ -1494,7 +1563,7 @@ type Page struct {
 
 func (x *Page) Reset() {
 	*x = Page{}
-	mi := &file_api_standbypb_standby_proto_msgTypes[17]
+	mi := &file_api_standbypb_standby_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1506,7 +1575,7 @@ func (x *Page) String() string {
 func (*Page) ProtoMessage() {}
 
 func (x *Page) ProtoReflect() protoreflect.Message {
-	mi := &file_api_standbypb_standby_proto_msgTypes[17]
+	mi := &file_api_standbypb_standby_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1519,7 +1588,7 @@ func (x *Page) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Page.ProtoReflect.Descriptor instead.
 func (*Page) Descriptor() ([]byte, []int) {
-	return file_api_standbypb_standby_proto_rawDescGZIP(), []int{17}
+	return file_api_standbypb_standby_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Page) GetRows() []byte {
@@ -1540,7 +1609,7 @@ var File_api_standbypb_standby_proto protoreflect.FileDescriptor
 
 const file_api_standbypb_standby_proto_rawDesc = "" +
 	"\n" +
-	"\x1bapi/standbypb/standby.proto\x12\x10kiloraft.standby\x1a\x12api/kiloraft.proto\"\x9a\x06\n" +
+	"\x1bapi/standbypb/standby.proto\x12\x10kiloraft.standby\x1a\x12api/kiloraft.proto\"\xc6\x06\n" +
 	"\x06Record\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12-\n" +
@@ -1566,7 +1635,10 @@ const file_api_standbypb_standby_proto_rawDesc = "" +
 	"continuity\x12\x18\n" +
 	"\astopped\x18\x13 \x01(\tR\astopped\x12!\n" +
 	"\flast_request\x18\x14 \x01(\x06R\vlastRequest\x120\n" +
-	"\x06copied\x18\x15 \x01(\v2\x18.kiloraft.standby.CopiedR\x06copied\"\xb1\x01\n" +
+	"\x06copied\x18\x15 \x01(\v2\x18.kiloraft.standby.CopiedR\x06copied\x12*\n" +
+	"\x04pins\x18\x16 \x01(\v2\x16.kiloraft.standby.PinsR\x04pins\",\n" +
+	"\x04Pins\x12$\n" +
+	"\x04pins\x18\x01 \x03(\v2\x10.kiloraft.v1.PinR\x04pins\"\xb1\x01\n" +
 	"\x06Copied\x12\x16\n" +
 	"\x06cursor\x18\x01 \x01(\fR\x06cursor\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x12\n" +
@@ -1612,13 +1684,14 @@ const file_api_standbypb_standby_proto_rawDesc = "" +
 	"\x06record\x18\x01 \x01(\v2\x18.kiloraft.standby.RecordR\x06record\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x10\n" +
 	"\x03now\x18\x03 \x01(\x03R\x03now\x12'\n" +
-	"\x0fcluster_version\x18\x04 \x01(\rR\x0eclusterVersion\"\xe5\x02\n" +
+	"\x0fcluster_version\x18\x04 \x01(\rR\x0eclusterVersion\"\x93\x03\n" +
 	"\x0eAdvanceRequest\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x122\n" +
 	"\x06attach\x18\x02 \x01(\v2\x18.kiloraft.standby.SourceH\x00R\x06attach\x12/\n" +
 	"\x05piece\x18\x03 \x01(\v2\x17.kiloraft.standby.PieceH\x00R\x05piece\x122\n" +
 	"\x06leases\x18\x04 \x01(\v2\x18.kiloraft.standby.LeasesH\x00R\x06leases\x12,\n" +
-	"\x04hold\x18\x05 \x01(\v2\x16.kiloraft.standby.HoldH\x00R\x04hold\x12\x0e\n" +
+	"\x04hold\x18\x05 \x01(\v2\x16.kiloraft.standby.HoldH\x00R\x04hold\x12,\n" +
+	"\x04pins\x18\t \x01(\v2\x16.kiloraft.standby.PinsH\x00R\x04pins\x12\x0e\n" +
 	"\x02id\x18\x06 \x01(\x06R\x02id\x12<\n" +
 	"\n" +
 	"continuity\x18\a \x01(\v2\x1c.kiloraft.standby.ContinuityR\n" +
@@ -1705,71 +1778,76 @@ func file_api_standbypb_standby_proto_rawDescGZIP() []byte {
 }
 
 var file_api_standbypb_standby_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_api_standbypb_standby_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_api_standbypb_standby_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_api_standbypb_standby_proto_goTypes = []any{
 	(State)(0),                             // 0: kiloraft.standby.State
 	(Step)(0),                              // 1: kiloraft.standby.Step
 	(*Record)(nil),                         // 2: kiloraft.standby.Record
-	(*Copied)(nil),                         // 3: kiloraft.standby.Copied
-	(*Continuity)(nil),                     // 4: kiloraft.standby.Continuity
-	(*Process)(nil),                        // 5: kiloraft.standby.Process
-	(*Checkpoint)(nil),                     // 6: kiloraft.standby.Checkpoint
-	(*Source)(nil),                         // 7: kiloraft.standby.Source
-	(*Fence)(nil),                          // 8: kiloraft.standby.Fence
-	(*Hold)(nil),                           // 9: kiloraft.standby.Hold
-	(*GetRequest)(nil),                     // 10: kiloraft.standby.GetRequest
-	(*Status)(nil),                         // 11: kiloraft.standby.Status
-	(*AdvanceRequest)(nil),                 // 12: kiloraft.standby.AdvanceRequest
-	(*Piece)(nil),                          // 13: kiloraft.standby.Piece
-	(*Leases)(nil),                         // 14: kiloraft.standby.Leases
-	(*Lease)(nil),                          // 15: kiloraft.standby.Lease
-	(*SwitchRequest)(nil),                  // 16: kiloraft.standby.SwitchRequest
-	(*Access)(nil),                         // 17: kiloraft.standby.Access
-	(*ScanRequest)(nil),                    // 18: kiloraft.standby.ScanRequest
-	(*Page)(nil),                           // 19: kiloraft.standby.Page
-	(*kiloraftpb.Limit)(nil),               // 20: kiloraft.v1.Limit
-	(*kiloraftpb.ExportLeasesRequest)(nil), // 21: kiloraft.v1.ExportLeasesRequest
+	(*Pins)(nil),                           // 3: kiloraft.standby.Pins
+	(*Copied)(nil),                         // 4: kiloraft.standby.Copied
+	(*Continuity)(nil),                     // 5: kiloraft.standby.Continuity
+	(*Process)(nil),                        // 6: kiloraft.standby.Process
+	(*Checkpoint)(nil),                     // 7: kiloraft.standby.Checkpoint
+	(*Source)(nil),                         // 8: kiloraft.standby.Source
+	(*Fence)(nil),                          // 9: kiloraft.standby.Fence
+	(*Hold)(nil),                           // 10: kiloraft.standby.Hold
+	(*GetRequest)(nil),                     // 11: kiloraft.standby.GetRequest
+	(*Status)(nil),                         // 12: kiloraft.standby.Status
+	(*AdvanceRequest)(nil),                 // 13: kiloraft.standby.AdvanceRequest
+	(*Piece)(nil),                          // 14: kiloraft.standby.Piece
+	(*Leases)(nil),                         // 15: kiloraft.standby.Leases
+	(*Lease)(nil),                          // 16: kiloraft.standby.Lease
+	(*SwitchRequest)(nil),                  // 17: kiloraft.standby.SwitchRequest
+	(*Access)(nil),                         // 18: kiloraft.standby.Access
+	(*ScanRequest)(nil),                    // 19: kiloraft.standby.ScanRequest
+	(*Page)(nil),                           // 20: kiloraft.standby.Page
+	(*kiloraftpb.Pin)(nil),                 // 21: kiloraft.v1.Pin
+	(*kiloraftpb.Limit)(nil),               // 22: kiloraft.v1.Limit
+	(*kiloraftpb.ExportLeasesRequest)(nil), // 23: kiloraft.v1.ExportLeasesRequest
 }
 var file_api_standbypb_standby_proto_depIdxs = []int32{
 	0,  // 0: kiloraft.standby.Record.state:type_name -> kiloraft.standby.State
-	6,  // 1: kiloraft.standby.Record.position:type_name -> kiloraft.standby.Checkpoint
-	6,  // 2: kiloraft.standby.Record.target:type_name -> kiloraft.standby.Checkpoint
-	7,  // 3: kiloraft.standby.Record.source:type_name -> kiloraft.standby.Source
-	8,  // 4: kiloraft.standby.Record.fence:type_name -> kiloraft.standby.Fence
-	9,  // 5: kiloraft.standby.Record.holds:type_name -> kiloraft.standby.Hold
-	4,  // 6: kiloraft.standby.Record.continuity:type_name -> kiloraft.standby.Continuity
-	3,  // 7: kiloraft.standby.Record.copied:type_name -> kiloraft.standby.Copied
-	5,  // 8: kiloraft.standby.Continuity.processes:type_name -> kiloraft.standby.Process
-	2,  // 9: kiloraft.standby.Status.record:type_name -> kiloraft.standby.Record
-	7,  // 10: kiloraft.standby.AdvanceRequest.attach:type_name -> kiloraft.standby.Source
-	13, // 11: kiloraft.standby.AdvanceRequest.piece:type_name -> kiloraft.standby.Piece
-	14, // 12: kiloraft.standby.AdvanceRequest.leases:type_name -> kiloraft.standby.Leases
-	9,  // 13: kiloraft.standby.AdvanceRequest.hold:type_name -> kiloraft.standby.Hold
-	4,  // 14: kiloraft.standby.AdvanceRequest.continuity:type_name -> kiloraft.standby.Continuity
-	6,  // 15: kiloraft.standby.Piece.seal:type_name -> kiloraft.standby.Checkpoint
-	3,  // 16: kiloraft.standby.Piece.copied:type_name -> kiloraft.standby.Copied
-	15, // 17: kiloraft.standby.Leases.leases:type_name -> kiloraft.standby.Lease
-	1,  // 18: kiloraft.standby.SwitchRequest.step:type_name -> kiloraft.standby.Step
-	8,  // 19: kiloraft.standby.SwitchRequest.fence:type_name -> kiloraft.standby.Fence
-	4,  // 20: kiloraft.standby.SwitchRequest.continuity:type_name -> kiloraft.standby.Continuity
-	20, // 21: kiloraft.standby.Access.limits:type_name -> kiloraft.v1.Limit
-	10, // 22: kiloraft.standby.Standby.Get:input_type -> kiloraft.standby.GetRequest
-	12, // 23: kiloraft.standby.Standby.Advance:input_type -> kiloraft.standby.AdvanceRequest
-	16, // 24: kiloraft.standby.Standby.Switch:input_type -> kiloraft.standby.SwitchRequest
-	17, // 25: kiloraft.standby.Standby.ReplaceAccess:input_type -> kiloraft.standby.Access
-	18, // 26: kiloraft.standby.Standby.Scan:input_type -> kiloraft.standby.ScanRequest
-	21, // 27: kiloraft.standby.Standby.ListLeases:input_type -> kiloraft.v1.ExportLeasesRequest
-	11, // 28: kiloraft.standby.Standby.Get:output_type -> kiloraft.standby.Status
-	11, // 29: kiloraft.standby.Standby.Advance:output_type -> kiloraft.standby.Status
-	11, // 30: kiloraft.standby.Standby.Switch:output_type -> kiloraft.standby.Status
-	11, // 31: kiloraft.standby.Standby.ReplaceAccess:output_type -> kiloraft.standby.Status
-	19, // 32: kiloraft.standby.Standby.Scan:output_type -> kiloraft.standby.Page
-	14, // 33: kiloraft.standby.Standby.ListLeases:output_type -> kiloraft.standby.Leases
-	28, // [28:34] is the sub-list for method output_type
-	22, // [22:28] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	7,  // 1: kiloraft.standby.Record.position:type_name -> kiloraft.standby.Checkpoint
+	7,  // 2: kiloraft.standby.Record.target:type_name -> kiloraft.standby.Checkpoint
+	8,  // 3: kiloraft.standby.Record.source:type_name -> kiloraft.standby.Source
+	9,  // 4: kiloraft.standby.Record.fence:type_name -> kiloraft.standby.Fence
+	10, // 5: kiloraft.standby.Record.holds:type_name -> kiloraft.standby.Hold
+	5,  // 6: kiloraft.standby.Record.continuity:type_name -> kiloraft.standby.Continuity
+	4,  // 7: kiloraft.standby.Record.copied:type_name -> kiloraft.standby.Copied
+	3,  // 8: kiloraft.standby.Record.pins:type_name -> kiloraft.standby.Pins
+	21, // 9: kiloraft.standby.Pins.pins:type_name -> kiloraft.v1.Pin
+	6,  // 10: kiloraft.standby.Continuity.processes:type_name -> kiloraft.standby.Process
+	2,  // 11: kiloraft.standby.Status.record:type_name -> kiloraft.standby.Record
+	8,  // 12: kiloraft.standby.AdvanceRequest.attach:type_name -> kiloraft.standby.Source
+	14, // 13: kiloraft.standby.AdvanceRequest.piece:type_name -> kiloraft.standby.Piece
+	15, // 14: kiloraft.standby.AdvanceRequest.leases:type_name -> kiloraft.standby.Leases
+	10, // 15: kiloraft.standby.AdvanceRequest.hold:type_name -> kiloraft.standby.Hold
+	3,  // 16: kiloraft.standby.AdvanceRequest.pins:type_name -> kiloraft.standby.Pins
+	5,  // 17: kiloraft.standby.AdvanceRequest.continuity:type_name -> kiloraft.standby.Continuity
+	7,  // 18: kiloraft.standby.Piece.seal:type_name -> kiloraft.standby.Checkpoint
+	4,  // 19: kiloraft.standby.Piece.copied:type_name -> kiloraft.standby.Copied
+	16, // 20: kiloraft.standby.Leases.leases:type_name -> kiloraft.standby.Lease
+	1,  // 21: kiloraft.standby.SwitchRequest.step:type_name -> kiloraft.standby.Step
+	9,  // 22: kiloraft.standby.SwitchRequest.fence:type_name -> kiloraft.standby.Fence
+	5,  // 23: kiloraft.standby.SwitchRequest.continuity:type_name -> kiloraft.standby.Continuity
+	22, // 24: kiloraft.standby.Access.limits:type_name -> kiloraft.v1.Limit
+	11, // 25: kiloraft.standby.Standby.Get:input_type -> kiloraft.standby.GetRequest
+	13, // 26: kiloraft.standby.Standby.Advance:input_type -> kiloraft.standby.AdvanceRequest
+	17, // 27: kiloraft.standby.Standby.Switch:input_type -> kiloraft.standby.SwitchRequest
+	18, // 28: kiloraft.standby.Standby.ReplaceAccess:input_type -> kiloraft.standby.Access
+	19, // 29: kiloraft.standby.Standby.Scan:input_type -> kiloraft.standby.ScanRequest
+	23, // 30: kiloraft.standby.Standby.ListLeases:input_type -> kiloraft.v1.ExportLeasesRequest
+	12, // 31: kiloraft.standby.Standby.Get:output_type -> kiloraft.standby.Status
+	12, // 32: kiloraft.standby.Standby.Advance:output_type -> kiloraft.standby.Status
+	12, // 33: kiloraft.standby.Standby.Switch:output_type -> kiloraft.standby.Status
+	12, // 34: kiloraft.standby.Standby.ReplaceAccess:output_type -> kiloraft.standby.Status
+	20, // 35: kiloraft.standby.Standby.Scan:output_type -> kiloraft.standby.Page
+	15, // 36: kiloraft.standby.Standby.ListLeases:output_type -> kiloraft.standby.Leases
+	31, // [31:37] is the sub-list for method output_type
+	25, // [25:31] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_api_standbypb_standby_proto_init() }
@@ -1777,11 +1855,12 @@ func file_api_standbypb_standby_proto_init() {
 	if File_api_standbypb_standby_proto != nil {
 		return
 	}
-	file_api_standbypb_standby_proto_msgTypes[10].OneofWrappers = []any{
+	file_api_standbypb_standby_proto_msgTypes[11].OneofWrappers = []any{
 		(*AdvanceRequest_Attach)(nil),
 		(*AdvanceRequest_Piece)(nil),
 		(*AdvanceRequest_Leases)(nil),
 		(*AdvanceRequest_Hold)(nil),
+		(*AdvanceRequest_Pins)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1789,7 +1868,7 @@ func file_api_standbypb_standby_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_api_standbypb_standby_proto_rawDesc), len(file_api_standbypb_standby_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   18,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

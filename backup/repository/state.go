@@ -120,7 +120,7 @@ func decodeLimits(r *codec.Reader) Limits { return Limits{limits.ReadSet(r)} }
 
 func (l Limits) isEmpty() bool { return l.Len() == 0 }
 
-// Pins are the prefixes that are pinned to nodes. A restore only lists them.
+// Pins are the prefixes that are pinned to nodes. A restore sets those with a locality.
 type Pins struct{ *pins.Set }
 
 func (p Pins) encode() (string, []byte, error) {

@@ -23,6 +23,8 @@ type Config struct {
 	AllowTies bool
 	// AllowUnprotected accepts what ErrUnprotected refuses.
 	AllowUnprotected bool
+	// SkipPins sets no pin, and so accepts what bulkload.ErrPins refuses.
+	SkipPins bool
 
 	Planned  func(Point) // is called once, before the work
 	Progress func(Progress)
@@ -35,6 +37,7 @@ const (
 	phaseEvents    = "reading events"
 	phaseChecking  = "checking keys"
 	phaseComparing = "comparing keys"
+	phasePinning   = "waiting for pinned shards"
 	phaseAwaiting  = "waiting for the backup"
 )
 

@@ -30,6 +30,8 @@
 //   - The restored users and roles allow nothing that was forbidden at the revision, unless LastSavedUsers is set.
 //   - Everything and Replace serve no key of a backup with authentication before that is on (replace_users.go). Prefix
 //     changes no user, so it refuses such keys for another cluster that is open and in use (unprotected.go).
+//   - No key that the backup pins to a locality is written before its shard has all replicas there, unless
+//     Config.SkipPins is set. No restore changes or removes a pin that the cluster has (pins.go).
 //   - Prefix deletes nothing. It replaces only a value that it has seen, and only with Overwrite (prefix_batch.go).
 //   - Prefix grants no lease, and writes a key without its lease only on request.
 package restore

@@ -80,8 +80,9 @@ func Everything(ctx context.Context, c Config, o EverythingOptions) (Result, err
 	}
 	result.TargetChanged = id.Resumed
 	c.announce(plan, id.Point)
-	if result.DroppedPins, err = c.droppedPins(ctx, plan); err == nil {
-		err = c.load(ctx, plan, id, &result)
+	var pinning bulkload.PinPlan
+	if pinning, result.DroppedPins, err = c.planAllPins(ctx, plan, true); err == nil {
+		err = c.load(ctx, plan, pinning, id, &result)
 	}
 	return result, err
 }
@@ -121,7 +122,9 @@ func checkMinRevision(record *bulkload.Record, o EverythingOptions) error {
 }
 
 // load reads the events, and then fills the cluster. It completes a result that has its first revision.
-func (c *Config) load(ctx context.Context, plan *repository.Plan, id identity, result *Result) error {
+func (c *Config) load(
+	ctx context.Context, plan *repository.Plan, pinning bulkload.PinPlan, id identity, result *Result,
+) error {
 	// Also a restore that resumes opens all keys: it must grant the leases of those that are written already.
 	reader, spans, err := c.open(ctx, plan, nil, nil)
 	if err != nil {
@@ -147,6 +150,9 @@ func (c *Config) load(ctx context.Context, plan *repository.Plan, id identity, r
 	}
 	if c.DryRun {
 		return c.readAll(ctx, source, result)
+	}
+	if err := c.setPins(ctx, pinning); err != nil {
+		return err
 	}
 	loaded, err := bulkload.Load(ctx, c.Target, source, bulkload.Options{Warn: c.Warn, Progress: func(p bulkload.Progress) {
 		if p.Phase != bulkload.WritingKeys { // its figures are no bytes

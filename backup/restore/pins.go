@@ -3,30 +3,105 @@ package restore
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 
-	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/backup/repository"
 	"github.com/kiloraft/kiloraft/migrate/bulkload"
 	"github.com/kiloraft/kiloraft/placement/pins"
 )
 
-// droppedPins returns the backup's pins that the cluster does not have, and warns of each. No restore sets or removes a
-// pin: IDs and localities mean other machines in another cluster, and in the backup's own they may have been replaced.
-func (c *Config) droppedPins(ctx context.Context, plan *repository.Plan) (dropped []*pins.Pin, err error) {
-	if plan.Pins.Set == nil {
-		return nil, nil
+// planPins plans the pins for the keys of a backup that are written under some options. It changes nothing.
+//
+// In the backup's own cluster, a present pin is a later decision about the same keys. So it takes the place of the
+// backup's pin of that prefix. A pin that the cluster has lost comes back with the keys.
+func (c *Config) planPins(
+	ctx context.Context, plan *repository.Plan, foreign bool, o PrefixOptions,
+) (bulkload.PinPlan, error) {
+	if c.SkipPins || (foreign && plan.Pins.Set == nil) {
+		return bulkload.PinPlan{}, nil
 	}
-	present, err := pins.FromResponse(
-		bulkload.Call(ctx, c.Target, c.Target.Cluster.ListPins, &pb.ListPinsRequest{WithoutStatus: true}))
+	all := plan.Pins.All()
+	if !foreign {
+		present, err := c.Target.ListPins(ctx)
+		if err != nil {
+			return bulkload.PinPlan{}, err
+		}
+		all = slices.Concat(present.All(), all)
+	}
+	wanted, err := writtenPins(all, string(o.Prefix), string(o.target()))
 	if err != nil {
-		return nil, fmt.Errorf("list the cluster's pins: %w", err)
+		return bulkload.PinPlan{}, fmt.Errorf("%w: cannot pin the restored prefix: %v", bulkload.ErrPins, err)
 	}
-	for _, pin := range plan.Pins.All() {
-		if !present.Has(pin) {
-			dropped = append(dropped, pin)
-			c.Warn(fmt.Sprintf("warning: the pin of %s is not restored; to set it, check the nodes and run `%s`",
-				pin.Subject(), pin.Command()))
+	planned, err := c.Target.PlanPins(ctx, wanted, nil)
+	if err != nil {
+		return planned, err
+	}
+	for _, pin := range planned.Set {
+		c.Warn(fmt.Sprintf("the restore pins %s to %s", pin.Subject(), pin.Where()))
+	}
+	return planned, nil
+}
+
+// writtenPins returns the pins that apply to the keys with a prefix, for these keys under the prefix target. It pins
+// no other keys: of a pin of eu/, the restore of eu/orders/ as old/ makes one of old/. Of two pins with the same prefix
+// the first one counts.
+func writtenPins(all []*pins.Pin, prefix, target string) (*pins.Set, error) {
+	var written []*pins.Pin
+	var enclosing pins.Pin
+	for _, pin := range all {
+		if rest, found := strings.CutPrefix(pin.Prefix, prefix); found && rest != "" {
+			renamed := *pin
+			renamed.Prefix = target + rest
+			written = append(written, &renamed)
+		} else if strings.HasPrefix(prefix, pin.Prefix) && len(pin.Prefix) > len(enclosing.Prefix) {
+			enclosing = *pin
 		}
 	}
-	return dropped, nil
+	if enclosing.Prefix != "" {
+		enclosing.Prefix = target[:min(len(target), pins.PrefixBytesMax)]
+		written = append(written, &enclosing)
+	}
+	return pins.NewSet(written...)
+}
+
+// planAllPins is planPins for all keys. It also returns the backup's pins that the cluster will not have as they were,
+// and warns of each.
+func (c *Config) planAllPins(
+	ctx context.Context, plan *repository.Plan, foreign bool,
+) (planned bulkload.PinPlan, dropped []*pins.Pin, err error) {
+	if planned, err = c.planPins(ctx, plan, foreign, PrefixOptions{}); err != nil || plan.Pins.Set == nil {
+		return planned, nil, err
+	}
+	after := planned.After
+	if c.SkipPins {
+		if after, err = c.Target.ListPins(ctx); err != nil {
+			return planned, nil, err
+		}
+	}
+	for _, pin := range plan.Pins.All() {
+		if after.Has(pin) {
+			continue
+		}
+		dropped = append(dropped, pin)
+		what := "is not restored"
+		if bulkload.IsCopy(pin, after.Find(pin.Prefix)) {
+			what = "keeps only its locality"
+		}
+		c.Warn(fmt.Sprintf("warning: the pin of %s %s; to set it, check the nodes and run `%s`",
+			pin.Subject(), what, pin.Command()))
+	}
+	return planned, dropped, nil
+}
+
+// setPins returns when the keys of the planned pins can be written.
+func (c *Config) setPins(ctx context.Context, planned bulkload.PinPlan) error {
+	if c.DryRun || planned.Wanted == nil {
+		return nil
+	}
+	c.Progress(Progress{Phase: phasePinning})
+	if err := c.Target.SetPins(ctx, planned); err != nil {
+		return err
+	}
+	return c.Target.AwaitPins(ctx, planned.Wanted)
 }

@@ -61,6 +61,7 @@ type prefixRestore struct {
 	Config
 	options PrefixOptions
 	record  *prefixRecord
+	pinning bulkload.PinPlan
 	writer  batchWriter
 	total   int64 // bytes, an estimate
 
@@ -71,7 +72,7 @@ type prefixRestore struct {
 
 // Prefix puts the keys of a prefix back into a cluster, which need not be the backup's. A repetition finishes one that was
 // interrupted. Its errors are ErrKeyLength, ErrCannotResume, ErrUnprotected, an UnfinishedError, a
-// bulkload.OtherLoadError, those of bulkload.Target.Repeat, and those of package repository.
+// bulkload.OtherLoadError, bulkload.ErrPins, those of bulkload.Target.Repeat, and those of package repository.
 func Prefix(ctx context.Context, c Config, o PrefixOptions) (PrefixResult, error) {
 	p := &prefixRestore{Config: c.withDefaults(), options: o}
 	err := p.run(ctx)
@@ -92,6 +93,9 @@ func (p *prefixRestore) run(ctx context.Context) error {
 	}
 	p.result.Point = point
 	if err := p.checkProtection(ctx, plan, foreign); err != nil {
+		return err
+	}
+	if p.pinning, err = p.planPins(ctx, plan, foreign, p.options); err != nil {
 		return err
 	}
 	if !p.DryRun {
@@ -115,6 +119,9 @@ func (p *prefixRestore) write(ctx context.Context, plan *repository.Plan, foreig
 	defer reader.Close()
 	p.total = bytesOf(spans)
 	if err := p.checkNames(reader.Keys(ctx, nil, nil)); err != nil {
+		return err
+	}
+	if err := p.setPins(ctx, p.pinning); err != nil {
 		return err
 	}
 	p.writer = batchWriter{target: p.Target, overwrite: p.options.Overwrite, dryRun: p.DryRun, foreignLeases: foreignLeases, beforeWrite: p.beforeWrite}

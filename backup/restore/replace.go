@@ -3,7 +3,7 @@ package restore
 // Replace works with the calls of ordinary clients, so watches and caches stay right. Each step compares the cluster
 // with the backup and changes what differs, so all of them may be repeated.
 //
-//	1  compare all keys, which also finds damage; ask for confirmation
+//	1  compare all keys, which also finds damage; ask for confirmation; set locality pins
 //	2  wait until a continuous backup has the present state                      the point of no return
 //	3  users, roles and authentication, which may cut off a writer               replace_users.go
 //	4  advance the revision, if the backup's clients may have seen higher ones
@@ -71,6 +71,7 @@ type replacement struct {
 	load    *bulkload.Record // nil: the cluster has none
 
 	plan    *repository.Plan
+	pinning bulkload.PinPlan
 	reader  *repository.Reader
 	leases  *leaseSet
 	total   int64           // bytes, an estimate
@@ -129,6 +130,9 @@ func (r *replacement) run(ctx context.Context) (err error) {
 		return err
 	}
 	r.result.TargetChanged = r.result.Resumed && !r.DryRun
+	if r.pinning, r.result.DroppedPins, err = r.planAllPins(ctx, r.plan, r.isForeign(r.load)); err != nil {
+		return err
+	}
 	if r.options.Confirm == nil && !r.DryRun {
 		if err := r.record.begin(ctx); err != nil {
 			return err
@@ -190,9 +194,6 @@ func (r *replacement) compare(ctx context.Context) (err error) {
 		}
 		r.result.Granted, r.result.Revoked = len(missing), len(surplus)
 	}
-	if r.result.DroppedPins, err = r.droppedPins(ctx, r.plan); err != nil {
-		return err
-	}
 	return r.replaceSettingsAndLimits(ctx, true)
 }
 
@@ -218,6 +219,9 @@ func (r *replacement) revision(ctx context.Context) (newest client.Revision, err
 
 func (r *replacement) change(ctx context.Context) error {
 	if err := r.record.begin(ctx); err != nil {
+		return err
+	}
+	if err := r.setPins(ctx, r.pinning); err != nil {
 		return err
 	}
 	if err := r.awaitBackup(ctx); err != nil {

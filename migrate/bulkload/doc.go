@@ -18,6 +18,7 @@
 // discard the cluster, or Abandon the load.
 //
 // Target.FirstRevision chooses where the revisions of a restored or imported cluster begin (revision.go).
+// Target.PlanPins and its companions give a cluster the locality pins of a backup or of a standby's source (pins.go).
 //
 // # Invariants
 //

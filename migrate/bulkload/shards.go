@@ -125,7 +125,7 @@ func (l *loader) dropBorders(ctx context.Context, q *pb.SplitShardRequest) error
 // awaitReplicas waits until a cluster that was founded a moment ago has its nodes, shards and replicas. Children inherit the
 // replicas, and one that is added later needs a snapshot.
 func (l *loader) awaitReplicas(ctx context.Context) error {
-	return l.awaitPlacement(ctx, func() (int, error) {
+	return l.target.awaitPlacement(ctx, func() (int, error) {
 		s, err := Call(ctx, l.target, l.target.Cluster.Status, &pb.StatusRequest{})
 		return len(s.GetJoining()) + int(s.GetUnderReplicated()+s.GetInitialShards()), err
 	})
@@ -141,7 +141,7 @@ func (l *loader) scatter(ctx context.Context) error {
 		return err
 	}
 	total := 0
-	return l.awaitPlacement(ctx, func() (int, error) {
+	return l.target.awaitPlacement(ctx, func() (int, error) {
 		listed, err := Call(ctx, l.target, l.target.Cluster.ListOperations, &pb.ListOperationsRequest{})
 		running := 0
 		for _, op := range listed.GetOperations() {
@@ -157,14 +157,14 @@ func (l *loader) scatter(ctx context.Context) error {
 
 // awaitPlacement waits until nothing is left of some work of placement, or until that has not changed for a while. The work
 // only makes the load faster.
-func (l *loader) awaitPlacement(ctx context.Context, left func() (int, error)) error {
+func (t Target) awaitPlacement(ctx context.Context, left func() (int, error)) error {
 	before, changed := 0, time.Now()
 	for {
 		n, err := left()
 		if n != before {
 			before, changed = n, time.Now()
 		}
-		if err != nil || n == 0 || time.Since(changed) > min(placementWait, l.target.patience()) {
+		if err != nil || n == 0 || time.Since(changed) > min(placementWait, t.patience()) {
 			return err
 		}
 		if err := retry.Sleep(ctx, pollInterval); err != nil {

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	pb "github.com/kiloraft/kiloraft/api/standbypb"
 	"github.com/kiloraft/kiloraft/replica/lessor"
 	"github.com/kiloraft/kiloraft/shard"
@@ -20,6 +22,8 @@ const (
 	unsealedMax = 2048
 
 	stoppedRunesMax = 1000
+	// pinsBytesMax leaves room for a full set of pins that all change at once.
+	pinsBytesMax = 512 << 10
 
 	holdsMax = 16
 	// holdAgeMax is when the hold of a silent standby gives way. backup.hold bounds what it keeps until then.
@@ -66,6 +70,8 @@ func Advance(cluster Cluster, q *pb.AdvanceRequest, now int64) (*pb.Record, erro
 			return nil
 		case c.Source.GetName() == "":
 			return refusef("has no source yet")
+		case q.GetPins() != nil:
+			return c.notePins(q.GetPins())
 		case q.GetPiece() != nil:
 			return c.stage(q.GetPiece())
 		}
@@ -99,6 +105,14 @@ func (c *change) attach(source *pb.Source) error {
 	}
 	c.Copied = nil
 	c.discardUnsealed()
+	return nil
+}
+
+func (c *change) notePins(copied *pb.Pins) error {
+	if size := proto.Size(copied); size > pinsBytesMax {
+		return refusef("records up to %d bytes of pins, not %d", pinsBytesMax, size)
+	}
+	c.Pins = copied
 	return nil
 }
 

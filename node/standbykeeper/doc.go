@@ -40,7 +40,7 @@
 //   - In the meta shard's "rev/record", the role follows the two revisions.
 //   - The meta shard's "set/~standby" stores the Record message of standbypb/standby.proto. Version 10 adds the
 //     source's continuity, the reason for a stop, the ID of the last request, and the progress of the first copy.
-//     Version 11 adds the revision of the source's users.
+//     Version 11 adds the revision of the source's users, and version 16 the pins that were copied from the source.
 //   - The meta shard stores each piece under "standby/" followed by its 8-byte number. Rows are encoded as in a
 //     restore, and a row with version 0 is a delete.
 package standbykeeper

@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	pb "github.com/kiloraft/kiloraft/api/standbypb"
 	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
@@ -43,5 +44,16 @@ func TestFormatOfTheRevisionOfUsers(t *testing.T) {
 	}
 	s := goldentest.NewSamples(t, "v11_standby_users", *updateGolden)
 	s.Bytes("a standby with users", value)
+	s.Check()
+}
+
+func TestFormatOfCopiedPins(t *testing.T) {
+	copied := &pb.Pins{Pins: []*kiloraftpb.Pin{{Prefix: []byte("eu/"), Locality: "region=eu"}}}
+	value, err := proto.Marshal(&pb.Record{State: pb.State_FOLLOWING, Pins: copied})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := goldentest.NewSamples(t, "v16_standby_pins", *updateGolden)
+	s.Bytes("a standby with a copied pin", value)
 	s.Check()
 }

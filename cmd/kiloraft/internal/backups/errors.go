@@ -69,6 +69,8 @@ func (l *locationFlags) nextStep(err error) string {
 		return "pass --user root with the password that it has in the backup"
 	case is(restore.ErrUnprotected):
 		return "to accept that every client can read them, pass --allow-unprotected"
+	case is(bulkload.ErrPins):
+		return "to let any node store these keys, as in a test cluster, pass --skip-pins"
 	case is(bulkload.ErrClock):
 		return "correct the clock, or pass a --min-revision above any that clients have seen"
 	}

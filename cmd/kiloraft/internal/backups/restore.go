@@ -51,6 +51,7 @@ type restoreRun struct {
 	strictOrder           bool
 	lastSavedUsers        bool
 	allowUnprotected      bool
+	skipPins              bool
 	dryRun                *bool
 }
 
@@ -74,6 +75,8 @@ func restoreCommand(cc *cli.Context) *cobra.Command {
 			"With --prefix, the command writes the backed-up keys under a prefix into a live cluster as ordinary " +
 			"puts, which lets you undo a deletion. No keys are deleted, and existing keys are changed only if you " +
 			"pass --overwrite.\n\n" +
+			"Keys that were pinned to a locality stay there. The command sets their pins before it writes them, and " +
+			"fails if the cluster does not have that locality, unless you pass --skip-pins.\n\n" +
 			"If several clusters have backed up to the location, such as an original and a restored one, the command " +
 			"does not guess which history you mean. It lists them, and you select one with --chain.\n\n" +
 			"This command requires an admin certificate or the root user. It is unrelated to `kiloraft debug " +
@@ -96,6 +99,8 @@ func restoreCommand(cc *cli.Context) *cobra.Command {
 			"lets successive keys share a create revision")
 	f.BoolVar(&r.allowUnprotected, "allow-unprotected", false,
 		"with --prefix or --replace, let a cluster without authentication serve keys that were protected by it")
+	f.BoolVar(&r.skipPins, "skip-pins", false,
+		"do not set the backup's locality pins, and let any node store their keys, as in a test cluster")
 	r.dryRun = cli.AddDryRunFlag(r.cmd)
 	f.Var(&r.revision, "revision", "restore revision `R` (default: the latest)")
 	f.Var(&r.time, "time",
@@ -180,7 +185,7 @@ func (r *restoreRun) run(ctx context.Context) error {
 			Chain: repository.ChainID(r.chain), Revision: shard.Revision(r.revision), Time: r.time.Time,
 		}
 		config := restore.Config{Target: t, Repository: source, Command: r.commandLine().String(), TempDir: r.tempDir, DryRun: *r.dryRun,
-			AllowTies: !r.strictOrder, AllowUnprotected: r.allowUnprotected,
+			AllowTies: !r.strictOrder, AllowUnprotected: r.allowUnprotected, SkipPins: r.skipPins,
 			Goal: goal, Ago: r.time.ago}
 		switch {
 		case r.prefix.Prefix != nil:
@@ -216,6 +221,7 @@ func (r *restoreRun) commandLine() cli.CommandLine {
 		WithSwitch("drop-ended-leases", r.prefix.DropEndedLeases).
 		WithSwitch("replace", r.replaces).WithSwitch("yes", r.yes).WithSwitch("strict-order=false", !r.strictOrder).
 		WithSwitch("last-saved-users", r.lastSavedUsers).WithSwitch("allow-unprotected", r.allowUnprotected).
+		WithSwitch("skip-pins", r.skipPins).
 		With("min-revision", r.minRevision.String()).With("temp-dir", absolute(r.tempDir)))
 }
 

@@ -31,6 +31,8 @@ func runCommand(cc *cli.Context) *cobra.Command {
 		Long: "Copy the source cluster's keys, leases and users to the standby, preserving revisions, and then " +
 			"replicate changes continuously. Set --endpoints to a cluster created with `kiloraft init " +
 			"--standby`.\n\n" +
+			"Keys that the source has pinned to a locality stay there. The command copies their pins before it " +
+			"writes them, and fails if the standby does not have that locality, unless you pass --skip-pins.\n\n" +
 			"Run this command close to the standby. The process is stateless and resumes from the standby's " +
 			"replication position. If you run a second process, it takes over when the first fails. If the source " +
 			"has reverted to an earlier state, the command exits with code 1, and the standby keeps its keys.",
@@ -43,6 +45,7 @@ func runCommand(cc *cli.Context) *cobra.Command {
 			"the standby is at this `POSITION`")
 	skipV2Keys := cmd.Flags().Bool("skip-v2-keys", false,
 		"start replicating an etcd that has keys written through the v2 API, and leave those keys behind")
+	skipPins := addSkipPinsFlag(cmd)
 	cli.AddLogLevelFlag(cmd, &level)
 	cc.AddLogFormatFlag(cmd)
 	cli.GiveVariables(cmd, "log-level", "log-format")
@@ -51,7 +54,7 @@ func runCommand(cc *cli.Context) *cobra.Command {
 		return withStandby(ctx, cc, from, func(cfg standby.Config) error {
 			log, flush := cc.ServiceLogger(level)
 			defer flush()
-			cfg.Log, cfg.TrustedPosition = log, shard.Revision(*trusted)
+			cfg.Log, cfg.TrustedPosition, cfg.SkipPins = log, shard.Revision(*trusted), *skipPins
 			err := replicate(ctx, cfg, *skipV2Keys)
 			if err == nil {
 				cfg.Log.Info(standby.ErrPromoted.Error())
@@ -63,6 +66,11 @@ func runCommand(cc *cli.Context) *cobra.Command {
 		})
 	}
 	return cmd
+}
+
+func addSkipPinsFlag(cmd *cobra.Command) *bool {
+	return cmd.Flags().Bool("skip-pins", false,
+		"do not copy the source's locality pins, and let any node of the standby store their keys")
 }
 
 func replicate(ctx context.Context, cfg standby.Config, skipV2Keys bool) error {

@@ -65,6 +65,7 @@ func promoteCommand(cc *cli.Context) *cobra.Command {
 	f.BoolVar(&p.awaitConfirmation, "await-confirmation", false,
 		"do not promote until you confirm that etcd is stopped by running a second command with --source-stopped")
 	f.Uint64Var(&p.minRevision, "min-revision", 0, "with --accept-loss, start new revisions at or above `REVISION`")
+	skipPins := addSkipPinsFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		switch {
 		case (p.cancel && p.sourceStopped) || (p.acceptLoss && (p.cancel || p.sourceStopped)):
@@ -80,7 +81,10 @@ func promoteCommand(cc *cli.Context) *cobra.Command {
 		case p.minRevision != 0:
 			return cli.Usagef("--min-revision requires --accept-loss; a planned promotion preserves revisions")
 		}
-		return withStandby(cmd.Context(), cc, from, func(cfg standby.Config) error { return p.run(cmd.Context(), cfg) })
+		return withStandby(cmd.Context(), cc, from, func(cfg standby.Config) error {
+			cfg.SkipPins = *skipPins
+			return p.run(cmd.Context(), cfg)
+		})
 	}
 	return cmd
 }
