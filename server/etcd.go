@@ -2,7 +2,10 @@ package server
 
 import (
 	"context"
+	"os"
 	"sync"
+
+	"github.com/prometheus/procfs"
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/etcd/member"
@@ -62,6 +65,7 @@ func (s *server) etcdConfig() etcdapi.Config {
 
 		MemoryBytes: s.cfg.MemoryBytes,
 		BytesMax:    s.cfg.CallBytesMax,
+		UsableBytes: newMemoryGauge(procfs.DefaultMountPoint, os.ReadFile).usableBytes,
 		OnMemory:    s.cfg.OnCallMemory,
 		Identify:    s.security.gate().admit,
 

@@ -15,7 +15,7 @@ var refusalTexts = map[refusals.Kind]struct {
 	why, todo string
 }{
 	refusals.AnswerTooLarge: {Warning, "the response is too large for the node's memory",
-		"raise --memory and the container's limit, " +
+		"give the machine or container more memory, " +
 			"or have the client paginate its reads and set fragment on its watches"},
 	refusals.RequestTooLarge: {Warning, "the request is too large",
 		"keep keys within 8 KiB, values within 4 MiB and requests within 7 MiB, or split the transaction"},

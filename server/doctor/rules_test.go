@@ -312,8 +312,10 @@ func TestChecks(t *testing.T) {
 		}, []string{"warning node 2|up to 3.0 GiB|debug restore"}},
 		{"refusals that recur", func(f *clusterState) {
 			node(f, 2).RecurringRefusals = []*pb.RecurringRefusal{
-				{Kind: uint32(refusals.AnswerTooLarge), Count: 7, Seconds: 70, Method: "/etcdserverpb.KV/Range"}, {Kind: 99, Count: 5}}
-		}, []string{"warning node 2|response is too large|7 calls, most recently KV/Range|(for 1m 10s)|raise --memory", "note node 2|newer"}},
+				{Kind: uint32(refusals.AnswerTooLarge), Count: 7, Seconds: 70, Method: "/etcdserverpb.KV/Range"}, {Kind: 99, Count: 5},
+				{Kind: uint32(refusals.NoMemory), Count: 5}}
+		}, []string{"warning node 2|response is too large|7 calls, most recently KV/Range|(for 1m 10s)|more memory",
+			"warning node 2|used up their memory|raise --memory", "note node 2|newer"}},
 		{"a broken link", func(f *clusterState) {
 			node(f, 1).BrokenLinks = []*pb.BrokenLink{{Node: 3}}
 			node(f, 3).BrokenLinks = []*pb.BrokenLink{{Node: 1, Relay: 2, Seconds: 70}}

@@ -124,7 +124,7 @@ type largeKV struct {
 
 func newLargeKV(t *testing.T) largeKV {
 	s := New(nodeConfig(t))
-	s.budget = admission.NewBudget(2 << 20).WithSlot(8 << 20)
+	s.budget = admission.NewBudget(2<<20).WithSlot(8<<20, noMoreMemory)
 	return largeKV{Server: s}
 }
 

@@ -2,6 +2,7 @@ package etcdapi
 
 import (
 	"context"
+	"math"
 
 	"google.golang.org/grpc/tap"
 
@@ -13,8 +14,8 @@ import (
 const (
 	// crampedBytesMin lets one connection make the largest request.
 	crampedBytesMin = 48 << 20
-	// answerBytesMax keeps a response below the 2 GiB of a message of gRPC.
-	answerBytesMax = 2000 << 20
+	// answerBytesMax is the largest message of gRPC.
+	answerBytesMax = math.MaxInt32
 )
 
 // budgetBytes returns the sizes of the budgets.
@@ -27,13 +28,24 @@ func (c *Config) budgetBytes() (calls, watches int) {
 	return int(b.Calls), int(b.Watches)
 }
 
-// answerBytes returns the bound of an answer. An answer may take twice its size while it is encoded.
-func (c *Config) answerBytes() int {
-	answer := int(min(2*memory.Divide(c.MemoryBytes).Calls, answerBytesMax))
+// assuredAnswerBytes returns the size of an answer that is served however little memory the machine has free.
+func (c *Config) assuredAnswerBytes() int {
+	return c.capAnswer(2 * memory.Divide(c.MemoryBytes).Calls)
+}
+
+// measureAnswerBytes returns the size of an answer for which there is memory now, beside full caches and other calls.
+// An answer may take twice its size while it is encoded.
+func (c *Config) measureAnswerBytes() int {
+	calls, _ := c.budgetBytes()
+	return c.capAnswer((c.UsableBytes() - c.MemoryBytes - int64(calls)) / 2)
+}
+
+// capAnswer lowers the size of an answer to what gRPC can send and the container can hold.
+func (c *Config) capAnswer(bytes int64) int {
 	if calls, _ := c.budgetBytes(); c.BytesMax > 0 {
-		answer = min(answer, int(max(c.BytesMax, crampedBytesMin))-calls/2)
+		bytes = min(bytes, max(c.BytesMax, crampedBytesMin)-int64(calls/2))
 	}
-	return answer
+	return int(min(bytes, answerBytesMax))
 }
 
 // Connections returns the number of open connections that have called etcd's API.

@@ -1,6 +1,14 @@
 package etcdapi
 
-import "testing"
+import (
+	"math"
+	"testing"
+
+	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
+)
+
+// noMoreMemory keeps a slot at its assured size.
+func noMoreMemory() int { return 0 }
 
 func TestBudgetFollowsTheContainer(t *testing.T) {
 	for _, c := range []struct{ memory, most, calls, watches int }{
@@ -14,13 +22,29 @@ func TestBudgetFollowsTheContainer(t *testing.T) {
 	}
 }
 
-func TestAnswersFollowTheContainer(t *testing.T) {
-	for _, c := range []struct{ memory, most, answer int }{
-		{64, 0, 512}, {512, 4096, 512}, {1024, 0, 1024}, {8192, 0, 2000}, {224, 368, 240}, {64, 1, 24},
+func TestAnswersFollowTheMachineAndTheContainer(t *testing.T) {
+	const mib, ample = 1 << 20, 64 << 10
+	for _, c := range []struct{ memory, most, usable, answerBytes int }{
+		{512, 0, ample, math.MaxInt32},
+		{512, 0, 4096, 1664 * mib},
+		{512, 0, 1024, 512 * mib},
+		{64, 0, 0, 512 * mib},
+		{1024, 0, 0, 1024 * mib},
+		{8192, 0, 0, math.MaxInt32},
+		{512, 4096, ample, math.MaxInt32},
+		{480, 744, ample, 616 * mib},
+		{224, 368, ample, 240 * mib},
+		{64, 1, ample, 24 * mib},
 	} {
-		cfg := Config{MemoryBytes: int64(c.memory) << 20, BytesMax: int64(c.most) << 20}
-		if answer := cfg.answerBytes(); answer>>20 != c.answer {
-			t.Errorf("%+v: an answer gets %d MiB", c, answer>>20)
+		cfg := nodeConfig(t)
+		cfg.MemoryBytes, cfg.BytesMax = int64(c.memory)*mib, int64(c.most)*mib
+		cfg.UsableBytes = func() int64 { return int64(c.usable) * mib }
+		r := New(cfg).budget.Connection(t.Context()).NewReservation()
+		if err := r.ReserveAnswer(c.answerBytes); err != nil {
+			t.Errorf("%+v: %v", c, err)
+		}
+		if err := r.ReserveAnswer(1); err != admission.ErrAnswerTooLarge {
+			t.Errorf("%+v: one more byte: %v", c, err)
 		}
 	}
 }

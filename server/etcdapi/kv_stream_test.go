@@ -22,7 +22,7 @@ func TestRangeStreamsWaitForMemory(t *testing.T) {
 	const keys, streams = 400, 12
 	s, _ := serviceWithKeys(t, routertest.NewCluster(1, 1, 1), keys, 10<<10)
 	s = newKVService(s.Server) // with real pacers
-	s.budget = admission.NewBudget(3 << 20).WithSlot(3 << 20)
+	s.budget = admission.NewBudget(3<<20).WithSlot(3<<20, noMoreMemory)
 	served, l := newGRPCServer(), bufconn.Listen(64<<10)
 	pb.RegisterKVServer(s.calls.Registrar(served), s)
 	go func() { _ = served.Serve(closableListener{l}) }()

@@ -72,6 +72,7 @@ func nodeConfigIn(t *testing.T, cluster *routertest.Cluster, c *client.Client) C
 		ElectionTimeout:  func() time.Duration { return time.Second },
 		CompactionSpread: func() time.Duration { return 0 },
 		QuotaBytes:       func() int64 { return member.UnlimitedBytes },
+		UsableBytes:      func() int64 { return 0 },
 		Corrupt:          none,
 		NoSpace:          none,
 		Overload:         &overload.Monitor{Now: now},

@@ -51,10 +51,13 @@ type Config struct {
 	WatchClient func() *client.Client
 	// MemoryBytes is the node's --memory. The budget of calls and their responses is half of it, and at least 256 MiB. Watches get
 	// a third, or more on a small node. A quarter of that again is for what they share, and another for the
-	// events of a full budget. One answer at a time may have twice the budget of calls, beside it.
+	// events of a full budget. One answer at a time may have twice the budget of calls, beside it, or more if
+	// UsableBytes allows that.
 	MemoryBytes int64
 	// BytesMax, unless it is 0, lowers that budget to what a container can hold, but not below 48 MiB.
 	BytesMax int64
+	// UsableBytes returns the size to which the process could grow now. It is called only for very large answers.
+	UsableBytes func() int64
 	// OnMemory, if it is not nil, is told how much of the budget calls hold, in steps of 16 MiB and at most twice a second.
 	OnMemory func(bytes int64)
 	// Identify returns the caller if it may call a method. Interceptors do not see the unary calls of this package.
@@ -119,7 +122,7 @@ type Server struct {
 
 	calls          *rpc.Server
 	budget         *admission.Budget
-	answerBytesMax int
+	answerBytesMax int // that always fits; the slot may grow beyond it
 	watchBudget    *admission.EvictingBudget
 	watchGroups    *watchGroups
 	watchWarnings  rate.Sometimes
@@ -134,10 +137,10 @@ type Server struct {
 func New(cfg Config) *Server {
 	require.Fields(cfg, "Members", "MemberLimits", "OnMemory")
 	calls, watches := cfg.budgetBytes()
-	answer := cfg.answerBytes()
+	answer := cfg.assuredAnswerBytes()
 	s := &Server{
 		cfg: cfg, client: cfg.Client, answerBytesMax: answer,
-		budget:      admission.NewBudget(calls).WithSlot(answer),
+		budget:      admission.NewBudget(calls).WithSlot(answer, cfg.measureAnswerBytes),
 		watchBudget: admission.NewEvictingBudget(watches),
 		watchGroups: newWatchGroups(),
 		joinSlot:    make(chan struct{}, 1),

@@ -345,7 +345,7 @@ func (t *txn) soleDeletes() map[string]bool {
 func afterWrite(err error) error {
 	if err == admission.ErrAnswerTooLarge { // "request timed out" would invite a retry, which fails in the same way
 		return status.Error(codes.Unavailable, "the writes were applied, but the response is too large for the "+
-			"node's memory; read the keys in separate requests, or raise --memory")
+			"node's memory; read the keys in separate requests")
 	}
 	return fmt.Errorf("%w: %v", client.ErrUndetermined, err)
 }

@@ -61,7 +61,8 @@ func tripEnd(i int) []byte { return client.PrefixEnd(tripKey(i)) }
 
 // newTripRig returns a cluster that has tripKeys leases, and as many ranges of two keys.
 func newTripRig(t *testing.T, shards int) *tripRig {
-	r := &tripRig{t: t, held: make(chan func(), 100), budget: admission.NewBudget(256 << 20).WithSlot(512 << 20)}
+	r := &tripRig{t: t, held: make(chan func(), 100),
+		budget: admission.NewBudget(256<<20).WithSlot(512<<20, noMoreMemory)}
 	r.Cluster = routertest.NewCluster(1, 3, 1)
 	for i := 1; i < shards; i++ {
 		r.Cluster.Split(shard.UserKey(tripKey(i * tripKeys / shards)))
@@ -380,7 +381,7 @@ func TestLongTxnReservesMemoryForItsOperations(t *testing.T) {
 			r.put(tripKey(i), 5<<10)
 		}
 		for _, n := range []int{tripKeys, 5000} {
-			r.budget = admission.NewBudget(1 << 20).WithSlot(4 << 20)
+			r.budget = admission.NewBudget(1<<20).WithSlot(4<<20, noMoreMemory)
 			if _, _, err := r.run(gets(&pb.RangeRequest{}).build(n, false)); err != nil {
 				t.Errorf("%d gets: %v", n, err)
 			}

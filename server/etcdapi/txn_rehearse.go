@@ -109,7 +109,7 @@ func (v *kvView) holdPrevious(ctx context.Context, span keySpan, earlier *keySet
 	})
 	if err == admission.ErrAnswerTooLarge {
 		err = status.Errorf(codes.ResourceExhausted, "nothing was deleted, because the node has no memory for prev_kv of %s or more; "+
-			"delete without prev_kv or in smaller ranges, or raise --memory", words.Plural(keys, "key"))
+			"delete without prev_kv or in smaller ranges", words.Plural(keys, "key"))
 	}
 	return keys, err
 }

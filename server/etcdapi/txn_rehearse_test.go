@@ -35,7 +35,7 @@ func serviceWithKeys(t *testing.T, cluster *routertest.Cluster, keys, valueBytes
 		s.pacers[pacer] = &notingPacer{}
 	}
 	s.answerBytesMax = 3 << 20
-	budget := admission.NewBudget(1 << 20).WithSlot(3 << 20)
+	budget := admission.NewBudget(1<<20).WithSlot(3<<20, noMoreMemory)
 	return s, &rpc.Call{Context: t.Context(), Method: &rpc.Method{}, Caller: authn.Trusted, Memory: budget.Connection(t.Context()).NewReservation()}
 }
 

@@ -40,7 +40,8 @@ type tooLargeError struct {
 }
 
 func (e *tooLargeError) Error() string {
-	return fmt.Sprintf("the events of revision %d have more than %d bytes, the limit of one response; watch with the option fragment, or raise --memory", e.revision, e.bytesMax)
+	return fmt.Sprintf("the events of revision %d have more than %d bytes, the limit of one response; "+
+		"watch with the option fragment", e.revision, e.bytesMax)
 }
 
 // joinedEvents is the beginning of a revision, as fields of a WatchResponse.

@@ -47,7 +47,7 @@ func (w *fakeWatcher) Close()                              {}
 const watchBudgetBytesMax = 256 << 20
 
 func watchReservation(budgetBytes int) *admission.EvictableReservation {
-	connection := admission.NewBudget(0).WithSlot(12 * watchResponseBytes).Connection(context.Background())
+	connection := admission.NewBudget(0).WithSlot(12*watchResponseBytes, noMoreMemory).Connection(context.Background())
 	return admission.NewEvictingBudget(budgetBytes).NewReservation(connection, func(error) {})
 }
 

@@ -23,22 +23,26 @@ const (
 
 // ErrAnswerTooLarge refuses an answer for which no wait makes room.
 var ErrAnswerTooLarge = status.Error(codes.ResourceExhausted,
-	"the answer is too large for the node's memory; read in smaller pages, use RangeStream, or raise --memory")
+	"the response is too large for the node's memory, or exceeds 2 GiB; read in smaller pages, use RangeStream, "+
+		"or give the node's machine or container more memory")
 
 // answerSlot is memory beside the budget, for one answer at a time.
 type answerSlot struct {
-	bytesMax int           // 0: the budget has no slot
-	taken    chan struct{} // has an element while there is a holder
-	waiting  atomic.Int64
+	assuredBytes int           // 0: the budget has no slot
+	measure      func() int    // see WithSlot
+	taken        chan struct{} // has an element while there is a holder
+	waiting      atomic.Int64
 
 	// Guarded by the budget's lock:
-	holder *Reservation // its bytes count neither for the budget nor for its connection
-	stall  *time.Timer  // nil unless the holder has called ExpectProgress
+	holder        *Reservation // its bytes count neither for the budget nor for its connection
+	measuredBytes int          // for this holder; 0 while assuredBytes are enough
+	stall         *time.Timer  // nil unless the holder has called ExpectProgress
 }
 
-// WithSlot gives a new budget a slot for an answer of up to bytesMax, and returns the budget.
-func (b *Budget) WithSlot(bytesMax int) *Budget {
-	b.slot.bytesMax, b.slot.taken = bytesMax, make(chan struct{}, 1)
+// WithSlot gives a new budget a slot, and returns the budget. An answer of assuredBytes always fits into the slot. When
+// one outgrows that, measure returns the size for which there is memory at the moment. It runs under the budget's lock.
+func (b *Budget) WithSlot(assuredBytes int, measure func() int) *Budget {
+	b.slot.assuredBytes, b.slot.measure, b.slot.taken = assuredBytes, measure, make(chan struct{}, 1)
 	return b
 }
 
@@ -82,7 +86,7 @@ func (r *Reservation) ReserveAnswer(bytes int) error {
 // AwaitSlot returns when r holds the slot. Connections get it in the order of arrival, for one call each.
 func (r *Reservation) AwaitSlot(ctx context.Context) error {
 	c, b := r.connection, r.connection.budget
-	if b.slot.bytesMax == 0 {
+	if b.slot.assuredBytes == 0 {
 		return rpctypes.ErrGRPCRequestTooManyRequests
 	}
 	if r.HasSlot() {
@@ -119,8 +123,8 @@ func (r *Reservation) AwaitCopy(ctx context.Context, bytes int) error {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if r.bytes+bytes > 2*b.slot.bytesMax {
-		return ErrAnswerTooLarge
+	if err := b.slot.growLocked((r.bytes + bytes + 1) / 2); err != nil {
+		return err
 	}
 	r.addLocked(bytes)
 	return nil
@@ -157,6 +161,18 @@ func (r *Reservation) takeSlotLocked() {
 	r.addLocked(bytes)
 }
 
+// growLocked makes the slot large enough for an answer of some size, or returns ErrAnswerTooLarge.
+func (s *answerSlot) growLocked(bytes int) error {
+	if bytes <= max(s.assuredBytes, s.measuredBytes) {
+		return nil
+	}
+	s.measuredBytes = s.measure()
+	if bytes > s.measuredBytes {
+		return ErrAnswerTooLarge
+	}
+	return nil
+}
+
 func (s *answerSlot) setHolderLocked(r *Reservation) {
 	if s.stall != nil {
 		s.stall.Stop()
@@ -166,5 +182,6 @@ func (s *answerSlot) setHolderLocked(r *Reservation) {
 
 func (s *answerSlot) freeLocked() {
 	s.setHolderLocked(nil)
+	s.measuredBytes = 0
 	<-s.taken
 }

@@ -8,9 +8,45 @@ import (
 	"time"
 )
 
+// noMoreMemory keeps a slot at its assured size.
+func noMoreMemory() int { return 0 }
+
+func TestTheSlotGrowsForOneAnswerAtATime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		free, measurements := 64<<20, 0
+		c := NewBudget(8<<20).WithSlot(16<<20, func() int { measurements++; return free }).Connection(t.Context())
+		first, second, small := c.NewReservation(), c.NewReservation(), c.NewReservation()
+		for i := range 64 {
+			if err := first.ReserveAnswer(1 << 20); err != nil || measurements != min(i/16, 1) {
+				t.Fatalf("at %d MiB, after %d measurements: %v", i, measurements, err)
+			}
+		}
+		if err := first.AwaitCopy(t.Context(), 64<<20); err != nil {
+			t.Errorf("a copy of the answer: %v", err)
+		}
+		if err := small.ReserveAnswer(1 << 20); err != nil {
+			t.Errorf("a small answer beside it: %v", err)
+		}
+		go func() { _ = second.AwaitSlot(t.Context()) }()
+		synctest.Wait()
+		if second.HasSlot() {
+			t.Fatal("two answers have the slot")
+		}
+		free = 32 << 20 // other processes have taken the rest
+		first.Close()
+		synctest.Wait()
+		if err := second.ReserveAnswer(32 << 20); err != nil {
+			t.Errorf("the answer that has waited: %v", err)
+		}
+		if err := second.ReserveAnswer(1); err != ErrAnswerTooLarge {
+			t.Errorf("beyond the free memory: %v", err)
+		}
+	})
+}
+
 func TestConnectionsGetTheSlotInTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := NewBudget(8 << 20).WithSlot(16 << 20)
+		b := NewBudget(8<<20).WithSlot(16<<20, noMoreMemory)
 		closed, disconnect := context.WithCancel(t.Context())
 		holder := b.Connection(closed).NewReservation()
 		if err := holder.ReserveAnswer(16 << 20); err != nil || holder.ReserveAnswer(1) != ErrAnswerTooLarge {
@@ -39,7 +75,7 @@ func TestConnectionsGetTheSlotInTurn(t *testing.T) {
 
 func TestAHolderIsGivenUpOnlyIfItStallsWhileOthersWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := NewBudget(0).WithSlot(1).Connection(t.Context())
+		c := NewBudget(0).WithSlot(1, noMoreMemory).Connection(t.Context())
 		holder, waiter := c.NewReservation(), c.NewReservation()
 		_ = holder.AwaitSlot(t.Context())
 		holder.ExpectProgress(holder.Close)
@@ -78,7 +114,7 @@ func TestListsLeaveRoomForTheRequestsOfTheirConnection(t *testing.T) {
 
 func TestStreamThatIsNotReadIsGivenUpWhenAnswersWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, givenUp := NewBudget(16<<20).WithSlot(16<<20), false
+		b, givenUp := NewBudget(16<<20).WithSlot(16<<20, noMoreMemory), false
 		reservation := func() *Reservation {
 			return new(b.Connection(context.WithValue(t.Context(), t, new(int))).NewReservation())
 		}

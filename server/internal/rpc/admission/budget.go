@@ -139,8 +139,8 @@ func (r *Reservation) reserveLocked(bytes int, limit bounds) error {
 	modest := held <= modestBytes || (r.bytes+bytes <= smallBytes && held-c.largeBytes <= modestBytes)
 	fits := held+2*limit.spare <= free || (modest && free+limit.overdraft >= limit.spare)
 	if b.slot.holder == r {
-		if r.bytes+bytes > b.slot.bytesMax {
-			return ErrAnswerTooLarge
+		if err := b.slot.growLocked(r.bytes + bytes); err != nil {
+			return err
 		}
 	} else if !fits || r.closed || c.closed {
 		return rpctypes.ErrGRPCRequestTooManyRequests

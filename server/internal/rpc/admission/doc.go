@@ -24,7 +24,8 @@
 // # Large answers (answer_slot.go)
 //
 // A refusal traps a client whose answer never fits, and which asks for the same again. So the budget has a slot beside it,
-// with a larger bound, for one answer at a time. A call may wait for that, because its holder needs nothing of the budget.
+// for one answer at a time. A call may wait for that, because its holder needs nothing of the budget. The slot grows as
+// far as the machine has memory, so only an answer that the node cannot hold or send is refused.
 // A holder whose client stops reading is given up if others wait.
 //
 // # Responses of streams (send_queue.go, receiver.go)
