@@ -130,9 +130,9 @@ type Config struct {
 	// time, and again that many writes.
 	DiskWorkers int
 	// Bounds of the requests between Execute and their reply, on the whole node. Past them
-	// requests get ErrBusy. Bytes are those of the encoded commands.
+	// requests get ErrBusy. budget.go says which bytes count.
 	ReadsMax      int64 // default 65,536
-	ReadBytesMax  int64 // default 32 MiB
+	ReadBytesMax  int64 // default 64 MiB
 	WritesMax     int64 // default 262,144
 	WriteBytesMax int64 // default 128 MiB
 
@@ -167,7 +167,7 @@ func (c *Config) setDefaults() {
 		}
 	}
 	orInt(&c.ReadsMax, 1<<16)
-	orInt(&c.ReadBytesMax, 32<<20)
+	orInt(&c.ReadBytesMax, 64<<20)
 	orInt(&c.WritesMax, 1<<18)
 	orInt(&c.WriteBytesMax, 128<<20)
 	orInt(&c.RowCacheBytes, 32<<20)

@@ -62,9 +62,10 @@ type leastJitter struct{ env.Env }
 
 func (leastJitter) Uint64() uint64 { return 4 }
 
-func newTransactionStore(t testing.TB) *transactionStore {
+func newTransactionStore(t testing.TB, adjust ...func(*Config)) *transactionStore {
 	x := new(transactionStore)
-	x.testStore = newTestStore(t, func(cfg *Config) { cfg.Shards, cfg.Env = &x.shards, leastJitter{cfg.Env} })
+	adjust = append(adjust, func(cfg *Config) { cfg.Shards, cfg.Env = &x.shards, leastJitter{cfg.Env} })
+	x.testStore = newTestStore(t, adjust...)
 	x.shards.h = x.testStore
 	for i, bounds := range [...][2]string{{"\x02b", "\x02m"}, {"\x02m", "\x02q"}, {"\x02q", "\x02t"}} {
 		r, g := x.addShard(shard.ID(7+i), bounds[0], bounds[1])

@@ -4,16 +4,24 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/access/overload"
+	"github.com/kiloraft/kiloraft/shard"
 )
 
-// crossShardBurst is the cost of the batches over several shards that a node begins before any has completed.
-const crossShardBurst = 4096
+const (
+	// crossShardBurst is the cost of the batches over several shards that a node begins before any has completed.
+	crossShardBurst = 4096
+	// crossShardKeyBytes is about the memory for each key of a batch that has begun: its operation in the batch, in a
+	// share and in a part, and its result in the answers and in their merge.
+	crossShardKeyBytes = 1 << 10
+)
 
 func (s *Store) newCrossShardWindow() *overload.Window {
 	return overload.NewWindow(overload.WindowConfig{
 		Monitor: s.cfg.Overload,
 		After:   func(d time.Duration, f func()) { s.cfg.Env.AfterFunc(d, s.timerQueue, f) },
 		Burst:   func() int { return overDistance(crossShardBurst, s.cfg.RoundTrip) },
+		// The batches that have begun get as much memory as the writes that wait.
+		LimitMax: max(int(s.cfg.WriteBytesMax/crossShardKeyBytes), crossShardBurst),
 	})
 }
 
@@ -23,6 +31,9 @@ type crossShardBatch struct {
 	store  *Store
 	stream *Stream
 	id     uint64
+	// decoded has no compares and operations during the wait, nor after a refusal. They come back from encoded.
+	encoded []byte
+	decoded *shard.Command
 	// Either run or refuse is called, and leads to one call of leave.
 	run, refuse func()
 
@@ -42,6 +53,7 @@ func (b *crossShardBatch) enter(cost int) {
 		return
 	}
 	b.ticket.Waited = true
+	b.decoded.Compares, b.decoded.Then, b.decoded.Else = nil, nil, nil
 	s.crossShard.Wait(b.ticket, b)
 }
 
@@ -53,7 +65,10 @@ func (b *crossShardBatch) Begin(admitted bool) {
 	s := b.store
 	b.admitted, b.beganAt = admitted, s.slow.now()
 	if admitted {
-		s.transactions.queue.Submit(b.run)
+		s.transactions.queue.Submit(func() {
+			decodeAgain(b.encoded, b.decoded)
+			b.run()
+		})
 		return
 	}
 	s.cfg.Overload.Dropped.Add(1)

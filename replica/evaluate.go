@@ -95,15 +95,15 @@ func allHeld(all []shard.ShareResult) bool {
 
 // readBatch serves a batch that can only read and lies in several shards. It is read at the newest revision, and
 // nothing is locked. q.Command is kept until the reply.
-func (s *Store) readBatch(q *shard.Request, c *shard.Command, st *Stream, reply func(shard.Response)) {
+func (s *Store) readBatch(r *Replica, q *shard.Request, c *shard.Command, st *Stream, reply func(shard.Response)) {
 	id, batch, bytes := q.ID, *c, len(q.Command)
-	if !s.readBudget.take(bytes) {
+	if !s.readBudget.takeFor(r, c, bytes) {
 		s.refuse(id, c, shard.ErrBusy, reply)
 		return
 	}
 	s.stats.read(c)
 	measured := s.measure(c, 0)
-	queued := &crossShardBatch{store: s, stream: st, id: id}
+	queued := &crossShardBatch{store: s, stream: st, id: id, encoded: q.Command, decoded: &batch}
 	finish := func(p shard.Response) {
 		queued.leave(p.Err)
 		if p.ID = id; p.Err != nil {

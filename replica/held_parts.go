@@ -87,17 +87,22 @@ func (s *Store) addPartStats(stats *Stats) {
 	}
 }
 
-// partBytesMax bounds the parts of one shard, which are in memory.
-const partBytesMax = 16 << 20
+// The parts of one shard are in memory, both encoded and decoded. A compare or an operation takes about 200 bytes
+// there, however short its key is.
+const (
+	partBytesMax    = 16 << 20
+	partElementsMax = 200_000
+)
 
-// admitsPart reports whether a part of n bytes may be added.
-func (r *Replica) admitsPart(n int) bool {
+// admitsPart reports whether a part may be added. elements are its compares and operations.
+func (r *Replica) admitsPart(bytes, elements int) bool {
 	if parts := r.parts.Load(); parts != nil {
 		for _, p := range *parts {
-			n += p.Bytes()
+			bytes += p.Bytes()
+			elements += p.Prepare.Elements()
 		}
 	}
-	return n <= partBytesMax
+	return bytes <= partBytesMax && elements <= partElementsMax
 }
 
 // hasPart reports whether an attempt has left a part here: its coordinator has lost the answer.

@@ -18,7 +18,8 @@ func (st *Stream) ExemptFromRates() { st.exempt = true }
 
 // chargeRates admits a command to a shard with the given span, or returns its refusal. The reply that it returns also charges the
 // response. Watches are free. st may be nil.
-func (s *Store) chargeRates(st *Stream, span shard.Span, c *shard.Command, reply func(shard.Response)) (func(shard.Response), error) {
+func (s *Store) chargeRates(st *Stream, span shard.Span, encoded []byte, c *shard.Command,
+	reply func(shard.Response)) (func(shard.Response), error) {
 	if st == nil || st.trusted || st.exempt || c.Kind == shard.KindWatch {
 		return reply, nil
 	}
@@ -31,14 +32,16 @@ func (s *Store) chargeRates(st *Stream, span shard.Span, c *shard.Command, reply
 	if err := charge.Admit(); err != nil || !reads {
 		return reply, err
 	}
-	paid, key, then, otherwise := charge, c.Key, c.Then, c.Else
+	paid := charge
 	return func(p shard.Response) {
 		if p.Result.Bytes() >= ratelimit.TokenBytes {
-			executed := otherwise
+			var c shard.Command // no budget would count it, if it were kept until now
+			decodeAgain(encoded, &c)
+			executed := c.Else
 			if p.Result.Found {
-				executed = then
+				executed = c.Then
 			}
-			chargeResult(paid, &p.Result, key, executed)
+			chargeResult(paid, &p.Result, c.Key, executed)
 		}
 		reply(p)
 	}, nil

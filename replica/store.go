@@ -137,34 +137,3 @@ func (s *Store) HasSeveral(span shard.Span) bool {
 	}
 	return false
 }
-
-// budget bounds the outstanding requests of a node. A request that does not fit is refused at
-// once, and does not wait.
-type budget struct {
-	count, bytes       atomic.Int64
-	countMax, bytesMax int64
-}
-
-// take reports whether one more request of n bytes fits, and counts it if so.
-func (b *budget) take(n int) bool {
-	if b.count.Add(1) > b.countMax {
-		b.count.Add(-1)
-		return false
-	}
-	if b.bytes.Add(int64(n)) > b.bytesMax {
-		b.release(n)
-		return false
-	}
-	return true
-}
-
-// overdraw counts a request whether or not it fits.
-func (b *budget) overdraw(n int) {
-	b.count.Add(1)
-	b.bytes.Add(int64(n))
-}
-
-func (b *budget) release(n int) {
-	b.count.Add(-1)
-	b.bytes.Add(-int64(n))
-}

@@ -22,7 +22,7 @@
 //     distant nodes and on a shard without a quorum, and a smaller window would not help there.
 //   - The time that a request should take includes its round trips and its syncs, which it needs at any load.
 //
-// [Monitor.Unlimited] turns the windows off.
+// [Monitor.Unlimited] turns the windows off, except for a bound that protects memory.
 //
 // Work is measured in keys; see [Cost].
 package overload

@@ -31,7 +31,7 @@ const (
 // than limitMin. So a light client does not notice the window.
 //
 // Invariant: requests that hang do not close the window, because they cause no congestion. Without congestion the
-// limit grows until waiting requests begin.
+// limit grows until waiting requests begin, or until it reaches WindowConfig.LimitMax.
 type Window struct {
 	cfg WindowConfig
 
@@ -56,6 +56,8 @@ type WindowConfig struct {
 	After func(d time.Duration, f func())
 	// Burst returns the limit of an open window. If it is nil, there is none.
 	Burst func() int
+	// LimitMax, unless it is 0, bounds the limit for the sake of memory. It holds even with Monitor.Unlimited.
+	LimitMax int
 }
 
 // Ticket identifies a request to a Window.
@@ -215,6 +217,13 @@ func (w *Window) isCongestedLocked() bool {
 }
 
 func (w *Window) limitLocked() float64 {
+	if w.cfg.LimitMax > 0 {
+		return min(w.adaptiveLimitLocked(), float64(w.cfg.LimitMax))
+	}
+	return w.adaptiveLimitLocked()
+}
+
+func (w *Window) adaptiveLimitLocked() float64 {
 	switch {
 	case w.cfg.Monitor.Unlimited.Load():
 		return math.Inf(1)
