@@ -36,6 +36,7 @@ func openHeldPort(t *testing.T, authorities ...*certstest.Certificate) *heldPort
 	return p
 }
 
+// connect adds a connection whose handshake was an hour ago.
 func (p *heldPort) connect(c *certstest.Certificate, usage x509.ExtKeyUsage) *recheckedConn {
 	var shown []*x509.Certificate
 	for _, der := range c.Pair.Certificate {
@@ -44,7 +45,7 @@ func (p *heldPort) connect(c *certstest.Certificate, usage x509.ExtKeyUsage) *re
 		shown = append(shown, cert)
 	}
 	chains, err := shown[0].Verify(x509.VerifyOptions{Roots: p.bundle().roots, Intermediates: poolOf(shown),
-		KeyUsages: []x509.ExtKeyUsage{usage}})
+		KeyUsages: []x509.ExtKeyUsage{usage}, CurrentTime: time.Now().Add(-time.Hour)})
 	ok(p.t, err)
 	raw, _ := net.Pipe()
 	conn := &recheckedConn{Conn: raw, source: p.Source}
@@ -76,10 +77,11 @@ func (p *heldPort) expectClients(want ...string) {
 func TestOnlyTheFilesEndAConnectionAfterAllHasExpired(t *testing.T) {
 	kept, removed := authorityUntil(t, "kept", inDays(300)), authorityUntil(t, "removed", inDays(300))
 	p := openHeldPort(t, kept, removed)
-	intermediate := kept.Issue("intermediate", certstest.Options{Authority: true})
-	stolen := kept.Issue("stolen", certstest.Options{})
-	innocent := p.connectClient(intermediate.Issue("app", certstest.Options{}))
-	revoked, orphan := p.connectClient(stolen), p.connectClient(removed.Issue("app", certstest.Options{}))
+	expired := certstest.Options{NotAfter: time.Now().Add(-time.Minute)}
+	intermediate := kept.Issue("intermediate", certstest.Options{Authority: true, NotAfter: expired.NotAfter})
+	stolen := kept.Issue("stolen", expired)
+	innocent := p.connectClient(intermediate.Issue("app", expired))
+	revoked, orphan := p.connectClient(stolen), p.connectClient(removed.Issue("app", expired))
 	expectLeaving := func(after string, want ...*recheckedConn) {
 		t.Helper()
 		for i, c := range []*recheckedConn{innocent, revoked, orphan} {
@@ -103,10 +105,10 @@ func TestOnlyTheFilesEndAConnectionAfterAllHasExpired(t *testing.T) {
 	future := *kept.Pair.Leaf
 	future.NotBefore, future.NotAfter = inDays(399), inDays(900)
 	p.trust(signedAgain(t, kept, &future))
+	expectLeaving("the renewal of its authority", revoked, orphan)
 	if at := innocent.verdict.bundle.authorities[0].NotAfter; !at.Equal(future.NotAfter) {
 		t.Errorf("the connection was checked with an authority that lasts until %v", at)
 	}
-	expectLeaving("the renewal of its authority", revoked, orphan)
 }
 
 func TestExpiringClients(t *testing.T) {

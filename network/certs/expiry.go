@@ -148,7 +148,8 @@ func (s *Source) logExpiryLocked() {
 		attributes := []any{"file", e.File, "name", e.Name, "authority", e.IsAuthority, "until", e.At}
 		switch {
 		case now.After(e.At):
-			s.log.Error("a certificate has expired; new connections that depend on it fail until you renew it", attributes...)
+			s.log.Error("a certificate has expired; new connections that depend on it fail until you renew it",
+				attributes...)
 		case !now.Before(e.WarningAt):
 			s.log.Warn("a certificate expires soon", attributes...)
 			pause = min(pause, e.At.Sub(e.WarningAt)/10, e.At.Sub(now))
