@@ -39,6 +39,7 @@ type chain struct {
 	timestamps timestampQueue
 	ticking    sync.Mutex // held while a timestamp is taken, so that they stay in order
 	// Guarded by ticking:
+	policy            policyCursor
 	policyCovers      client.Revision // the durable users and roles were read after it was written
 	policyAwaitsStamp bool            // they were written after the last timestamp
 
@@ -111,6 +112,9 @@ func (c *chain) resume(ctx context.Context, found *repository.Chain, counter uin
 	}
 	if c.state.knownShards == nil {
 		return c.broken("its list of shards is gone")
+	}
+	if err := c.resumePolicy(ctx, found); err != nil {
+		return err
 	}
 	unfinished, err := found.Unfinished(ctx)
 	if err != nil {

@@ -105,19 +105,21 @@ func (p *process) listPins(ctx context.Context) (repository.Section, error) {
 	return repository.Pins{Set: set}, err
 }
 
-func (p *process) readPolicy(ctx context.Context) (repository.Section, error) {
+// readPolicy also returns the changes since an earlier revision of the policy, unless that is nil.
+func (p *process) readPolicy(ctx context.Context, changesAfter *uint64) (repository.Policy, error) {
 	if p.SkipUsers {
 		return repository.Policy{Skipped: true}, nil
 	}
-	res, err := call(ctx, p.Admin.ExportPolicy, &pb.ExportPolicyRequest{})
+	res, err := call(ctx, p.Admin.ExportPolicy, &pb.ExportPolicyRequest{ChangesAfter: changesAfter})
 	if err != nil {
-		return nil, err
+		return repository.Policy{}, err
 	}
 	policy, err := auth.DecodeExport(res.Policy)
 	if err != nil {
-		return nil, err
+		return repository.Policy{}, err
 	}
-	return repository.Policy{Policy: *policy}, nil
+	changes, err := auth.DecodeChanges(res.Changes)
+	return repository.Policy{Policy: *policy, Changes: changes}, err
 }
 
 // errShardsMissing is passing: a listing is put together from reports of different moments.

@@ -8,6 +8,7 @@
 // One watch brings all events. Meanwhile the keys are copied range by range, each at a fresh revision. A chain runs these side by side:
 //
 //	timestamps.go   each second: read settings, users and limits, ask for the newest revision, read the clock
+//	policy.go       with the users, save each of their changes since the last read
 //	events.go       collect the watch; at each timestamp write what is closed into a file
 //	state.go        each minute: list shards and leases
 //	full.go         a full backup (copy.go) each day, or when the events outgrow the last one; then the expiry
@@ -50,6 +51,8 @@
 //  5. Memory is bounded in bytes: two files of events, eight of ranges, and the buffer of the watch. A larger revision arrives in fragments
 //     and goes into overflow files. A location that fails blocks the writers (retry.go).
 //  6. Each file of events follows users and roles that were read after its last revision was written.
+//  7. Each file of users and roles has their changes since the writer's previous one, as far as the cluster has them.
+//     Missing changes do not break the chain, because keys and later users are still restorable.
 //
 // # Packages
 //

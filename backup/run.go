@@ -73,7 +73,7 @@ func (p *process) start(ctx context.Context) (record recordState, err error) {
 		return record, errors.New("the cluster is a standby; back up its source, or this cluster after its promotion")
 	}
 	// A caller that may not read everything is refused before it leaves a trace.
-	if _, err := p.readPolicy(ctx); err != nil {
+	if _, err := p.readPolicy(ctx, nil); err != nil {
 		return record, fmt.Errorf("read the users and roles: %w", err)
 	}
 	if !p.Once || record.backup.GetLocation() == p.locationText() {

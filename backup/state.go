@@ -52,7 +52,7 @@ func (s *section) due() time.Time {
 
 func (s *state) init(c *chain) {
 	s.settings.task, s.settings.read = "read the settings", c.readSettings
-	s.policy.task, s.policy.read = "read the users and roles", c.readPolicy
+	s.policy.task, s.policy.read = "read the users and roles", c.readPolicyChanges
 	s.limits.task, s.limits.read = "read the limits", c.readLimits
 	s.shards.task, s.shards.read = "list the shards", c.listShards
 	s.leases.task, s.leases.read = "list the leases", c.listLeases
@@ -85,7 +85,7 @@ func (c *chain) poll(ctx context.Context, s *section) error {
 	if err == nil && content != nil {
 		var at repository.Timestamp
 		if at, err = c.takeTimestamp(ctx); err == nil {
-			err = c.writer.WriteState(ctx, at, content)
+			err = c.writeState(ctx, at, content)
 		}
 	}
 	if err == nil {

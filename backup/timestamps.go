@@ -174,7 +174,7 @@ func (c *chain) tick(ctx context.Context, u urgency) (serial uint64, err error) 
 	}
 	writes := c.writer.StateWrites()
 	for _, content := range contents {
-		if err := c.writer.WriteState(ctx, at, content); err != nil {
+		if err := c.writeState(ctx, at, content); err != nil {
 			return 0, err
 		}
 	}

@@ -73,7 +73,8 @@ type Config struct {
 	ProcessorTime func() ProcessorTime
 	Gauges        func() []Gauge // more metrics of the process
 	Probes        peers.ProbeObserver
-	UnixNow       func() uint64 // wall clock in seconds, for records that operators read
+	UnixNow       func() uint64    // wall clock in seconds, for records that operators read
+	WallClock     func() time.Time // dates the changes of users and roles, for a restore to a point in time
 	// SettingChanged is told of each change of a setting that the node applies. It does not block.
 	SettingChanged func(name, value string)
 	// ContinueRestore is called every few seconds, from a step, while the node leads the meta shard and a restore is in a phase that

@@ -24,6 +24,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/access/auth"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -106,7 +107,27 @@ func (c *PolicyCopy) edit(p *policyChange, current *catalog.PolicyRecord) (*cata
 	if next.Enabled && !current.Policy.Enabled && !p.asked {
 		return nil, errAskFirst
 	}
-	return &catalog.PolicyRecord{Policy: next, Confirmed: current.Confirmed && bytes.Equal(next.TokenKey, current.Policy.TokenKey)}, nil
+	confirmed := current.Confirmed && bytes.Equal(next.TokenKey, current.Policy.TokenKey)
+	record := &catalog.PolicyRecord{Policy: next, Confirmed: confirmed}
+	if current.HasHistory() || c.node.gate().IsActive(clusterversion.V16) { // another node may have heard of it first
+		record.ChangeUnixNanos = max(c.node.cfg.WallClock().UnixNano(), 1)
+	}
+	return record, nil
+}
+
+// ReadHistory is Read, and adds the changes that have led to the policy since one of its earlier revisions, as far as
+// the cluster has them.
+func (c *PolicyCopy) ReadHistory(after uint64, done func(auth.History, error)) {
+	c.Read(func(_ *auth.View, err error) {
+		if err != nil {
+			done(auth.History{}, err)
+			return
+		}
+		record := c.held.Load().record
+		c.catalog.PolicyChanges(record, after, func(changes []auth.Change, err error) {
+			done(auth.History{Policy: record.Policy, Changes: changes}, err)
+		})
+	})
 }
 
 func (c *PolicyCopy) askBeforeEnabling(p *policyChange) {

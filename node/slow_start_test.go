@@ -55,7 +55,8 @@ func TestSlowStartDoesNotPassForCaughtUp(t *testing.T) {
 	n, err := New(Config{Identity: storage.Identity{Node: 1, Incarnation: 1}, Advertise: "n1:1", Env: clock,
 		Engine: engine, Addresses: addresses, Transport: silentTransport{}, Logger: slog.New(slog.DiscardHandler),
 		UnixNow: func() uint64 { return 0 }, MayBeStandby: new(atomic.Bool),
-		Dialer: routertest.NewNetwork(steps, routertest.NewCluster(1, 3, 1)), Witness: witness,
+		WallClock: func() time.Time { return time.Unix(1, 0) },
+		Dialer:    routertest.NewNetwork(steps, routertest.NewCluster(1, 3, 1)), Witness: witness,
 		// No step runs, so none of these is called.
 		Peers: struct{ Peers }{}, Links: struct{ links.Dialer }{}, MemberCaller: struct{ MemberCaller }{},
 		Probes: unobserved{}, ProcessorTime: func() ProcessorTime { return ProcessorTime{} },

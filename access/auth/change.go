@@ -160,7 +160,8 @@ func (p *Policy) DeleteRole(name string) error {
 }
 
 // GrantPermission adds a permission to a role. It replaces one for the same range. Unlike in etcd, a permission that the
-// role has already is no change: a restore distrusts users whose Revision has grown without a difference.
+// role has already is no change: a restore from a backup without history cannot explain a Revision that has grown
+// without a difference.
 func (p *Policy) GrantPermission(role string, permission Permission) error {
 	r := p.Role(role)
 	switch {

@@ -9,6 +9,8 @@
 //	rights, err := view.CheckToken(token, now)  // token.go
 //	ok := rights.Allows(auth.Read, start, end)  // rights.go; or Permits for an Operation of a request
 //
+// A backup needs every past state of the policy. history.go has the changes from which these follow.
+//
 // Keys are those of users, without the prefix of their keyspace.
 //
 // # Invariants

@@ -11405,6 +11405,7 @@ func (*TransferShardResponse) Descriptor() ([]byte, []int) {
 
 type ExportPolicyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	ChangesAfter  *uint64                `protobuf:"varint,1,opt,name=changes_after,json=changesAfter,proto3,oneof" json:"changes_after,omitempty"` // the revision of a policy that the caller has; absent: it wants no changes
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11439,9 +11440,19 @@ func (*ExportPolicyRequest) Descriptor() ([]byte, []int) {
 	return file_api_kiloraft_proto_rawDescGZIP(), []int{152}
 }
 
+func (x *ExportPolicyRequest) GetChangesAfter() uint64 {
+	if x != nil && x.ChangesAfter != nil {
+		return *x.ChangesAfter
+	}
+	return 0
+}
+
 type ExportPolicyResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Policy        []byte                 `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Policy []byte                 `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"` // the same bytes while nothing changes; empty: there never was a user or role
+	// The last changes that have led to the policy (auth.DecodeChanges), since cluster version 16. They begin later than
+	// changes_after if the cluster no longer has all.
+	Changes       []byte `protobuf:"bytes,2,opt,name=changes,proto3" json:"changes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11479,6 +11490,13 @@ func (*ExportPolicyResponse) Descriptor() ([]byte, []int) {
 func (x *ExportPolicyResponse) GetPolicy() []byte {
 	if x != nil {
 		return x.Policy
+	}
+	return nil
+}
+
+func (x *ExportPolicyResponse) GetChanges() []byte {
+	if x != nil {
+		return x.Changes
 	}
 	return nil
 }
@@ -14430,10 +14448,13 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x14TransferShardRequest\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12%\n" +
 	"\x0etarget_replica\x18\x02 \x01(\x04R\rtargetReplica\"\x17\n" +
-	"\x15TransferShardResponse\"\x15\n" +
-	"\x13ExportPolicyRequest\".\n" +
+	"\x15TransferShardResponse\"Q\n" +
+	"\x13ExportPolicyRequest\x12(\n" +
+	"\rchanges_after\x18\x01 \x01(\x04H\x00R\fchangesAfter\x88\x01\x01B\x10\n" +
+	"\x0e_changes_after\"H\n" +
 	"\x14ExportPolicyResponse\x12\x16\n" +
-	"\x06policy\x18\x01 \x01(\fR\x06policy\"L\n" +
+	"\x06policy\x18\x01 \x01(\fR\x06policy\x12\x18\n" +
+	"\achanges\x18\x02 \x01(\fR\achanges\"L\n" +
 	"\x13ImportPolicyRequest\x12\x1d\n" +
 	"\n" +
 	"restore_id\x18\x01 \x01(\x06R\trestoreId\x12\x16\n" +
@@ -15131,6 +15152,7 @@ func file_api_kiloraft_proto_init() {
 	file_api_kiloraft_proto_msgTypes[22].OneofWrappers = []any{}
 	file_api_kiloraft_proto_msgTypes[37].OneofWrappers = []any{}
 	file_api_kiloraft_proto_msgTypes[73].OneofWrappers = []any{}
+	file_api_kiloraft_proto_msgTypes[152].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -47,8 +47,8 @@
 //     and a restore never guesses between them (heirs_plan.go).
 //  5. Verify reports every damage that would fail the restore of a revision in a Window. It cannot know
 //     of files at the very end of a chain that are lost without a trace: the window then ends earlier.
-//  6. Plan.StrictPolicy allows nothing that was forbidden at the plan's revision, except that an administrator can
-//     log in (plan_policy.go).
+//  6. Plan.PolicyAt returns users and roles that the cluster had at the plan's revision. If the files do not tell which,
+//     it fails, unless the choice grants and denies nothing (plan_policy.go).
 //
 // # Changing the format
 //
@@ -56,4 +56,6 @@
 // state are refused with ErrNewerFormat. A new kind of file that a restore must not ignore needs a new
 // format of the file that names it. The file "repository" keeps its envelope for ever, so that an old
 // binary can tell a new format from damage.
+//
+// Only a policy has format 2: its changes follow the fields of format 1. Clusters report changes from version 16 on.
 package repository

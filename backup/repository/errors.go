@@ -23,7 +23,7 @@ var (
 	ErrNothingRestorable = errors.New("nothing is restorable")
 	// ErrOutsideWindows refuses a revision or a time. The text has the nearest windows.
 	ErrOutsideWindows = errors.New("the goal is not restorable")
-	// ErrUncertainUsers says that no users and roles are both safe and usable. Plan.Policy has the last that were saved.
+	// ErrUncertainUsers says that the backup lacks changes of users and roles around the goal. Choose a Side.
 	ErrUncertainUsers = errors.New("the users and roles of the revision are not known")
 	// ErrUncertainTime refuses a goal that only a clock would decide. The text has the revisions to choose from.
 	ErrUncertainTime = errors.New("the times of the backup do not name one revision")

@@ -15,6 +15,12 @@ import (
 // payloadFormat is the first byte of every payload.
 const payloadFormat = 1
 
+// extendedFormat takes its place in a payload that has more after the fields of payloadFormat.
+const extendedFormat = 2
+
+// extensible is a decoded payload that may have extendedFormat.
+type extensible interface{ decodeExtension(*codec.Reader) }
+
 // listMax bounds the elements of a list in a payload, and so the memory of its decoder. The longest are the leases of a
 // cluster, and the ranges of a manifest.
 const listMax = 1 << 21
@@ -76,12 +82,21 @@ func openFile[T any](r *Repository, name string, file []byte, decode decoder[T])
 
 func fromPayload[T any](name string, payload []byte, decode decoder[T]) (value T, err error) {
 	r := codec.NewReader(payload)
-	if len(payload) > 0 && payload[0] > payloadFormat {
-		return value, refuse(ErrNewerFormat, "backup file %s has format %d, and this release reads format %d; use a newer kiloraft",
-			name, payload[0], payloadFormat)
+	var decoded T
+	newest := byte(payloadFormat)
+	extension, isExtensible := any(&decoded).(extensible)
+	if isExtensible {
+		newest = extendedFormat
 	}
-	r.Format(payloadFormat)
-	decoded := decode(&r)
+	if len(payload) > 0 && payload[0] > newest {
+		return value, refuse(ErrNewerFormat, "backup file %s has format %d, and this release reads format %d; use a newer kiloraft",
+			name, payload[0], newest)
+	}
+	format := r.Format(payloadFormat, newest)
+	decoded = decode(&r)
+	if format == extendedFormat && r.Err() == nil {
+		extension.decodeExtension(&r)
+	}
 	if err := r.Done(); err != nil {
 		return value, &DamageError{File: name, Reason: err.Error()}
 	}

@@ -1,81 +1,149 @@
 package repository
 
-// Users and roles have no revisions. The backup reads them, then takes a timestamp, and names the file by that. So the
+// A change of users or roles takes no revision, but lies between two. The cluster notes the newest revision and the
+// time with it (auth.Change). The backup reads the policy each second, with the changes since its last read, and names
+// the file by the next timestamp. A restore takes the first file after its point, and undoes the later changes.
+//
+// Changes are missing if the cluster was below version 16, or had discarded them before the backup came back. Then the
 // policy of a moment is known only to lie between two reads:
 //
 //	read A, stamp 10      read B, stamp 14      read C, stamp 20
 //	                 revision 12 is written
 //
 // Revision 12 was written after read A and before stamp 14, which may be after read B. Only read C is certainly later.
-// A restore of it therefore gets what A, B and C all allow. Usually they are the same, and only A has a file.
-//
-// This needs nothing but the names and the timestamps, so it holds for the backups of every release.
+// Usually A, B and C are the same, and only A has a file. Otherwise the user has to choose (policy_gap.go).
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
+	"github.com/kiloraft/kiloraft/access/auth"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// StrictPolicy returns users and roles that allow nothing that was forbidden at the plan's revision, and a note
-// if they differ from Plan.Policy, which is the last that was saved. byRevision says that the user has named the
-// revision. That means the moment of its write too, and not only the last at which it was the newest.
+// PolicyAt returns the users and roles of the plan's point, and a note for the user or "". byRevision says that the
+// user has named the revision. That means the moment of its write, and not the last at which it was the newest. side
+// counts only if the backup lacks the changes around the point.
 //
 // It fails with ErrUncertainUsers, ErrDamaged, ErrNewerFormat or an error of the location.
-func (p *Plan) StrictPolicy(ctx context.Context, byRevision bool) (_ Policy, note string, err error) {
+func (p *Plan) PolicyAt(ctx context.Context, byRevision bool, side Side) (_ Policy, note string, _ error) {
 	if p.Policy.Skipped {
 		return p.Policy, "", nil
 	}
-	var common commonPolicy
-	if c := p.firstChain; byRevision && c != nil && c != p.chain { // it was closer to the write
-		earlier := &Plan{Chain: c.ID, Revision: p.Revision, chain: c, stateFiles: c.stateAt(p.Revision, lastInstant)}
-		if _, err := earlier.addPolicies(ctx, &common, byRevision); err != nil {
-			return Policy{}, "", err
-		}
+	source := p
+	if c := p.firstChain; byRevision && c != nil && p.Revision > 1 && c.mayHave(Goal{Revision: p.Revision - 1}) {
+		source = p.inChain(c) // it has seen the write
 	}
-	end, err := p.addPolicies(ctx, &common, byRevision)
+	found, err := source.findPolicies(ctx, byRevision)
 	if err != nil {
 		return Policy{}, "", err
 	}
-	if p.stateFiles[sectionPolicy].compare(end) > 0 && p.Policy.Enabled {
-		common.restrict(&p.Policy.Policy, true)
+	if len(found.candidates) == 0 { // the backup left the users out at that time
+		return Policy{Policy: p.Policy.Policy}, "", nil
 	}
-	strict, err := common.result()
+	policy, note, err := choosePolicy(found.candidates, side, p.Revision)
 	switch {
-	case errors.Is(err, ErrUncertainUsers):
-		return Policy{}, "", refuse(err, "users and roles changed too often around revision %d to tell whether "+
-			"authentication was on, and the backup has no root user to enable it with", p.Revision)
-	case strict == nil:
-		return p.Policy, "", nil
+	case err != nil:
+		return Policy{}, "", err
+	case byRevision && (note == "" || side == NoSide):
+		return p.compareWithinRevision(ctx, policy, note)
+	case note == "" && found.omitsChange:
+		note = fmt.Sprintf("users or roles changed just after revision %d, which is the last one that is restored; "+
+			"those changes are not restored either", p.Revision)
 	}
-	if differences := policyDifferences(&p.Policy.Policy, strict, common.hasGap); len(differences) > 0 {
-		note = fmt.Sprintf("users and roles changed around revision %d, so the restore allows only what was "+
-			"allowed both before and after: %s", p.Revision, strings.Join(differences, "; "))
-	}
-	return Policy{Policy: *strict}, note, nil
+	return Policy{Policy: *policy}, note, nil
 }
 
-// addPolicies adds the policies around the plan's moment, and returns the file of the last.
-func (p *Plan) addPolicies(ctx context.Context, common *commonPolicy, byRevision bool) (stateName, error) {
-	names, err := p.policyFilesAround(ctx, byRevision)
+// inChain returns as much of a plan for the same revision in another chain as findPolicies needs.
+func (p *Plan) inChain(c *Chain) *Plan {
+	files := c.stateAt(p.Revision, lastInstant)
+	return &Plan{Chain: c.ID, Revision: p.Revision, chain: c, stateFiles: files, stateTime: lastInstant}
+}
+
+// compareWithinRevision handles a revision at which the cluster has had several policies. The one of its write is
+// restored, unless that would serve keys without authentication which had it at the same revision.
+func (p *Plan) compareWithinRevision(ctx context.Context, written *auth.Policy, note string) (Policy, string, error) {
+	found, err := p.findPolicies(ctx, false)
 	if err != nil {
-		return stateName{}, err
+		return Policy{}, "", err
 	}
-	common.previous = nil
-	for _, name := range names {
+	last := &p.Policy.Policy
+	if len(found.candidates) == 1 {
+		last = found.candidates[0]
+	}
+	protected := last
+	if c := p.firstChain; !written.Enabled && !last.Enabled && c != nil && c != p.chain {
+		if found, err = p.inChain(c).findPolicies(ctx, true); err != nil {
+			return Policy{}, "", err
+		}
+		protected = append(found.candidates, last)[0]
+	}
+	switch {
+	case !written.Enabled && protected.Enabled:
+		return Policy{Policy: *protected}, fmt.Sprintf("authentication was both off and on while revision %d was the "+
+			"newest, so authentication is enabled, with the users and roles that it had", p.Revision), nil
+	case note == "" && len(auth.Difference(written, last)) > 0:
+		note = fmt.Sprintf("users or roles changed while revision %d was the newest (%s); they are restored as they "+
+			"were before that; to include the changes, choose a later point by its time",
+			p.Revision, describeDifference(written, last))
+	}
+	return Policy{Policy: *written}, note, nil
+}
+
+// foundPolicies is what the files say about a point.
+type foundPolicies struct {
+	// candidates are in order, and changes are missing between any two. The point has one of them, or one in between.
+	candidates  []*auth.Policy
+	omitsChange bool // a change precedes the goal's time, but follows a write that is not restored
+}
+
+func (p *Plan) findPolicies(ctx context.Context, byRevision bool) (found foundPolicies, _ error) {
+	names, around, err := p.policyFilesFrom(ctx, byRevision)
+	if err != nil {
+		return found, err
+	}
+	isLater := func(c auth.Change) bool {
+		return c.After > p.Revision || (c.After == p.Revision && (byRevision || instant(c.UnixNanos) > p.stateTime))
+	}
+	// One more file may have a change that was made between the last read and its timestamp.
+	for i, name := range names[:min(around+1, len(names))] {
 		saved, err := readFile(ctx, p.chain.repository, fullName(p.Chain, name), decodePolicy)
-		if err != nil {
-			return stateName{}, err
+		if i == around && (isUnreadable(err) || (err == nil && len(saved.Changes) == 0)) {
+			break
 		}
-		if !saved.Skipped {
-			common.addNext(&saved.Policy)
+		if err != nil {
+			return found, err
+		}
+		var later []auth.Change
+		isSaved := !byRevision && name == p.stateFiles[sectionPolicy] // its times may be ahead, see takeStateDatedAhead
+		if n := slices.IndexFunc(saved.Changes, isLater); n >= 0 && !isSaved {
+			later, found.omitsChange = saved.Changes[n:], instant(saved.Changes[n].UnixNanos) <= p.stateTime
+		}
+		policy, err := saved.Before(later)
+		if err != nil {
+			return found, &DamageError{File: fullName(p.Chain, name), Reason: err.Error()}
+		}
+		if isDated := len(later) < len(saved.Changes); isDated || (i < around && !saved.Skipped) {
+			found.add(policy, isDated)
+		}
+		if len(later) > 0 {
+			break
 		}
 	}
-	return names[len(names)-1], nil
+	return found, nil
+}
+
+// add adds the policy of the next file. isDated says that a change before the point has led to it.
+func (f *foundPolicies) add(policy *auth.Policy, isDated bool) {
+	switch n := len(f.candidates); {
+	case n > 0 && isDated && policy.Revision < f.candidates[n-1].Revision:
+		// A second writer was slow to save it.
+	case isDated:
+		f.candidates = []*auth.Policy{policy}
+	case n == 0 || policy.Revision != f.candidates[n-1].Revision:
+		f.candidates = append(f.candidates, policy)
+	}
 }
 
 // firstChainWith returns the oldest chain that has a revision, in the history of another chain, or nil. The single
@@ -89,20 +157,21 @@ func (s *Survey) firstChainWith(r shard.Revision, other ChainID) *Chain {
 	return nil
 }
 
-// policyFilesAround returns the files from the last that was read before the plan's moment to the first read after it.
-func (p *Plan) policyFilesAround(ctx context.Context, byRevision bool) ([]stateName, error) {
+// policyFilesFrom returns the files from the last that was read before the plan's moment on, and how many of them reach
+// up to the first read after it.
+func (p *Plan) policyFilesFrom(ctx context.Context, byRevision bool) (_ []stateName, around int, _ error) {
 	moment := p.stateTime
 	if byRevision {
 		moment = 0
 	}
 	end, witnessed, err := p.stampAfter(ctx, moment)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	// A skimmed chain may lack the files on both sides.
 	listed, err := p.chain.list(ctx, "state/"+sectionPolicy+"-", "", func(fileName) bool { return false })
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	last := p.stateFiles[sectionPolicy]
 	all := append(witnessed, last) // the read of a witnessed file that is lost then fails
@@ -127,7 +196,7 @@ func (p *Plan) policyFilesAround(ctx context.Context, byRevision bool) ([]stateN
 			break
 		}
 	}
-	return all[first:n], nil
+	return all[first:], n - first, nil
 }
 
 // stampAfter returns the first timestamp whose read of the policy began after the plan's revision was written, and that

@@ -1,16 +1,19 @@
 package repository
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/kiloraft/kiloraft/access/auth"
+	"github.com/kiloraft/kiloraft/backup/repository/internal/envelope"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )
 
 // changed returns a policy after some changes, such as "grant ann reader". Those that a cluster refuses have no effect.
@@ -58,8 +61,9 @@ func allows(p *auth.Policy, user, key string, access auth.Access) bool {
 	if !p.Enabled || u == nil {
 		return !p.Enabled
 	}
+	grants := func(x auth.Permission) bool { return string(x.Key) == key && x.Access&access != 0 }
 	for _, role := range u.Roles {
-		if role == auth.Root || accessByRange(p.Role(role))[keyRange{key: key}]&access != 0 {
+		if role == auth.Root || slices.ContainsFunc(p.Role(role).Permissions, grants) {
 			return true
 		}
 	}
@@ -80,9 +84,22 @@ func readers(p *auth.Policy) string {
 	return strings.Join(names, " ")
 }
 
-// Only the first and the last of some random policies are read.
-func TestCommonPolicyAllowsNothingThatWasForbidden(t *testing.T) {
-	changes := []string{"enable", "disable", "passwd root", "-user root", "user root", "grant root root"}
+// recorded returns a policy after some changes, as a cluster reports it that has their history.
+func (w *world) recorded(p Policy, changes ...string) Policy {
+	for _, text := range changes {
+		next := changed(&p.Policy, text)
+		p.Changes = append(slices.Clip(p.Changes), auth.Change{
+			Previous: p.Revision, Revision: next.Revision, After: w.revision, UnixNanos: w.now.UnixNano(),
+			Difference: auth.Difference(&p.Policy, next),
+		})
+		p.Policy = *next
+	}
+	return p
+}
+
+// Keys and users change at random. The backup reads now and then, and each revision and time gets its own users.
+func TestPolicyIsExactAtEveryPoint(t *testing.T) {
+	changes := []string{"passwd root", "user job", "-user job"}
 	for _, names := range [][2]string{{"ann", "a"}, {"ann", "b"}, {"bob", "b"}} {
 		for _, format := range []string{"user U", "-user U", "passwd U", "role R", "-role R", "grant U R", "-grant U R",
 			"grant U root", "-grant U root", "read R 2", "write R 2", "both R 2", "both R 1", "-key R 1", "-key R 2"} {
@@ -90,48 +107,96 @@ func TestCommonPolicyAllowsNothingThatWasForbidden(t *testing.T) {
 		}
 	}
 	random := rand.New(rand.NewPCG(1, 2))
-	pick := func() string { return changes[random.IntN(len(changes))] }
-	for range 20_000 {
-		states, made := []*auth.Policy{changed(tenants, "enable", pick(), pick(), pick())}, []string{}
-		for i := range 1 + random.IntN(7) {
-			made = append(made, pick())
-			states = append(states, changed(states[i], made[i]))
-		}
-		var common commonPolicy
-		common.addNext(states[0])
-		common.addNext(states[len(made)])
-		strict, err := common.result()
-		if errors.Is(err, ErrUncertainUsers) {
-			continue
-		}
-		if strict == nil {
-			strict = states[0]
-		}
-		if strict.Enabled && (!hasRoot(strict) || len(strict.User(auth.Root).PasswordHash) == 0) {
-			t.Fatalf("root is locked out after %q", made)
-		}
-		for i, state := range states {
-			for _, name := range []string{"ann", "bob", "stranger"} {
-				for n := range 6 {
-					key, access := fmt.Sprint(1+n/2), auth.Access(1+n%2)
-					if allows(strict, name, key, access) && !allows(state, name, key, access) {
-						t.Fatalf("%s may use %s, but not after %d of %q from %+v", name, key, i, made, states[0])
-					}
-				}
-				u, then := strict.User(name), state.User(name)
-				if state.Enabled && u != nil && len(u.PasswordHash) > 0 &&
-					(then == nil || !bytes.Equal(u.PasswordHash, then.PasswordHash)) {
-					t.Fatalf("%s has a password that did not work after %d of %q", name, i, made)
-				}
+	p := Policy{Policy: *changed(tenants, "enable")}
+	w := policyWorld(t, &p.Policy)
+	want := map[Goal]auth.Policy{}
+	for isRead := true; len(want) < 120; {
+		w.now = w.now.Add(10 * time.Millisecond)
+		switch change := changes[random.IntN(len(changes))]; random.IntN(12) {
+		case 0:
+			w.tickWith(p)
+			p.Changes, isRead = nil, true
+		case 1, 2:
+			w.write("a=2")
+			want[Goal{Revision: w.revision}], isRead = p.Policy, false
+		default:
+			if changed(&p.Policy, change).Revision != p.Revision {
+				p = w.recorded(p, change)
+			}
+			if isRead { // or else the time leads to the revision of the last timestamp
+				want[Goal{Time: w.now}] = p.Policy
 			}
 		}
 	}
+	w.tickWith(p)
+	want[Goal{}] = p.Policy
+	for goal, wanted := range want {
+		got, _, err := w.policyAt(goal, NextSaved)
+		if err != nil || got.Revision != wanted.Revision || len(auth.Difference(&got.Policy, &wanted)) > 0 {
+			t.Fatalf("%+v has %+v, want %+v; %v", goal, got.Policy, wanted, err)
+		}
+	}
+	w.wantSound()
 }
 
-// tick does what a backup does each second.
-func (w *world) tick(p *auth.Policy) {
+func TestPolicyWhoseFirstChangesAreGone(t *testing.T) {
+	p := Policy{Policy: *changed(tenants, "enable")}
+	w := policyWorld(t, &p.Policy)
+	next := func(changes ...string) Goal {
+		p = w.recorded(p, changes...)
+		w.write("a=2")
+		return Goal{Revision: w.revision}
+	}
+	lost := next("-grant ann a")
+	p.Changes = nil
+	before, known := next(), next("-grant bob b")
+	next("grant ann a")
+	w.tickWith(p)
+	for _, goal := range []Goal{lost, before} {
+		w.expectChoices("in the gap", goal, "ann bob root", "bob root", `other roles: "ann"`)
+	}
+	w.expectReaders("after the gap", known, "root", "changed while revision")
+}
+
+func TestTimeOmitsTheChangesAfterAWriteThatItOmits(t *testing.T) {
+	p := Policy{Policy: *changed(tenants, "enable")}
+	w := policyWorld(t, &p.Policy)
+	w.write("-a")
+	p = w.recorded(p, "disable")
+	goal := Goal{Time: w.now.Add(time.Millisecond)}
+	w.tickWith(p)
+	w.expectReaders("the key is restored", goal, "ann bob root", "not restored either")
+}
+
+func TestPolicyIsNotWrittenAgainWithoutItsChanges(t *testing.T) {
+	w := policyWorld(t, tenants)
+	p := w.recorded(Policy{Policy: *tenants}, "enable")
+	w.tickWith(p)
+	files := w.names("state/policy")
+	if w.tick(&p.Policy); !slices.Equal(w.names("state/policy"), files) {
+		t.Error("an unchanged policy has another file")
+	}
+}
+
+func TestFormatOfPolicyChanges(t *testing.T) {
+	s, w := goldentest.NewSamples(t, "v16_backup_policy_changes", *update), world{revision: 7, now: testStart}
+	p := w.recorded(Policy{Policy: *changed(&auth.Policy{}, "user root")}, "grant root root", "enable")
+	section, buffer, err := p.encode()
+	payload := s.Bytes(section, must(buffer, err)[envelope.HeaderBytes:])
+	if got, err := fromPayload("", payload, decodePolicy); err != nil || !reflect.DeepEqual(got.Changes, p.Changes) {
+		t.Errorf("decoded %+v, %v", got, err)
+	}
+	s.Check()
+	_, err = fromPayload("", payload, decodeSettings)
+	wantError(t, err, ErrNewerFormat)
+}
+
+// tick does what a backup does each second, if the cluster reports no changes.
+func (w *world) tick(p *auth.Policy) { w.tickWith(Policy{Policy: *p}) }
+
+func (w *world) tickWith(p Policy) {
 	w.now = w.now.Add(time.Second)
-	w.writeState(Policy{Policy: *p})
+	w.writeState(p)
 	w.writeEvents(Events{After: w.position, UpTo: w.revision, Timestamps: []Timestamp{{w.revision, w.now}}})
 	w.position = w.revision
 }
@@ -143,49 +208,72 @@ func policyWorld(t *testing.T, p *auth.Policy) *world {
 	return w
 }
 
-func (w *world) strictPolicy(goal Goal) (Policy, string, error) {
+func (w *world) policyAt(goal Goal, side Side) (Policy, string, error) {
 	ctx := w.t.Context()
 	plan := must(must(Open(ctx, w.skimmed(), nil)).Plan(ctx, goal, shard.ClusterID{}))
-	return plan.StrictPolicy(ctx, goal.Revision != 0)
+	return plan.PolicyAt(ctx, goal.Revision != 0, side)
 }
 
 func (w *world) expectReaders(what string, goal Goal, want, wantedNote string) {
 	w.t.Helper()
-	p, note, err := w.strictPolicy(goal)
+	p, note, err := w.policyAt(goal, NoSide)
 	if got := readers(&p.Policy); err != nil || got != want || !strings.Contains(note, wantedNote) ||
 		(note == "") != (wantedNote == "") {
 		w.t.Errorf("%s: the readers are %q, want %q; the note is %q; %v", what, got, want, note, err)
 	}
 }
 
-func TestChangesOfUsersWithinATick(t *testing.T) {
+// expectChoices fails the test unless a goal is refused, and each side has its readers.
+func (w *world) expectChoices(what string, goal Goal, last, next, reason string) {
+	w.t.Helper()
+	_, _, err := w.policyAt(goal, NoSide)
+	if !errors.Is(err, ErrUncertainUsers) || !strings.Contains(err.Error(), reason) {
+		w.t.Errorf("%s: %v, want a refusal with %q", what, err, reason)
+	}
+	for side, want := range map[Side]string{LastSaved: last, NextSaved: next} {
+		p, note, err := w.policyAt(goal, side)
+		if got := readers(&p.Policy); err != nil || got != want || !strings.Contains(note, reason) {
+			w.t.Errorf("%s, side %d: the readers are %q, want %q; the note is %q; %v", what, side, got, want, note, err)
+		}
+	}
+}
+
+func TestChangesOfUsersThatTheBackupLacks(t *testing.T) {
 	on := changed(tenants, "enable")
 	for _, c := range []struct {
-		before                 *auth.Policy
-		changes, readers, note string
+		before          *auth.Policy
+		changes, reason string
+		isRefused       bool
 	}{
-		{on, "", "ann bob root", ""},
-		{tenants, "enable", "ann bob root", "authentication is enabled"},
-		{&auth.Policy{}, "user root,grant root root,enable", "root", "authentication is enabled"},
-		{tenants, "-user ann,user carl", "everybody", ""},
-		{tenants, "enable,disable", "root", "authentication is enabled"},
-		{on, "disable,-user root", "ann bob root", ""},
-		{on, "-grant ann a", "bob root", `lose roles: "ann"`},
-		{on, "-grant ann a,-user ann,-role a", "bob root", `users left out: "ann"`},
-		{on, "write a 2", "bob root", `lose permissions: "a"`},
-		{on, "passwd bob,passwd root", "ann root", `new password: "bob"; users who have their later password: "root"`},
-		{on, "user carl,grant carl a", "ann bob root", ""},
-		{on, "-grant ann a,grant ann a", "root", "undid each other"},
+		{on, "", "", false},
+		{on, "both a 1,grant ann a", "", false},
+		{tenants, "-user ann,user carl,grant carl a,-grant bob b", "authentication was off", false},
+		{&auth.Policy{}, "user job,-user job", "authentication was off", false},
+		{tenants, "enable", "authentication was enabled", true},
+		{tenants, "enable,disable", "undid each other", true},
+		{&auth.Policy{}, "user root,grant root root,enable,disable,-user root", "undid each other", true},
+		{on, "disable,-user root", `authentication was disabled; users deleted: "root"`, true},
+		{on, "-grant ann a", `other roles: "ann"`, true},
+		{on, "-role a,role c", `roles added: "c"; roles deleted: "a"`, true},
+		{on, "write a 2", `other permissions: "a"`, true},
+		{on, "passwd bob", `another password: "bob"`, true},
+		{on, "user carl,grant carl a", `users added: "carl"`, true},
+		{on, "user job,-user job", "undid each other", true},
 	} {
 		w := policyWorld(t, c.before)
 		after := changed(c.before, strings.FieldsFunc(c.changes, func(r rune) bool { return r == ',' })...)
 		w.write("secret=1")
-		secret, meanwhile := w.revision, w.now.Add(time.Second/2)
+		goals := []Goal{{Revision: w.revision}, {Time: w.now.Add(time.Second / 2)}}
 		w.write("-secret")
 		w.tick(after)
 		w.tick(after)
-		w.expectReaders(c.changes, Goal{Revision: secret}, c.readers, c.note)
-		w.expectReaders(c.changes+" by time", Goal{Time: meanwhile}, c.readers, c.note)
+		for _, goal := range goals {
+			if c.isRefused {
+				w.expectChoices(c.changes, goal, readers(c.before), readers(after), c.reason)
+			} else {
+				w.expectReaders(c.changes, goal, readers(c.before), c.reason)
+			}
+		}
 		w.expectReaders(c.changes+" at the end", Goal{}, readers(after), "")
 	}
 }
@@ -204,32 +292,36 @@ func TestPolicyOfARevision(t *testing.T) {
 	next(revoked)
 	w.expectReaders("two ticks before a mistake", early, "ann bob root", "")
 	w.expectReaders("that time", earlyTime, "ann bob root", "")
-	w.expectReaders("written between a read and its timestamp", late, "bob root", "ann")
+	w.expectChoices("written between a read and its timestamp", late, "ann bob root", "bob root", "ann")
 
 	secret := next(revoked)
 	w.tick(revoked)
 	w.tick(changed(revoked, "disable"))
-	w.expectReaders("opened later at the same revision", secret, "bob root", "authentication is enabled")
+	w.expectReaders("opened later at the same revision", secret, "bob root", "authentication was disabled")
 	w.expectReaders("the newest state", Goal{}, "everybody", "")
 
 	off := changed(revoked, "disable")
 	last := next(off)
 	w.tick(off)
 	w.tick(changed(off, "user carl", "grant carl a", "enable"))
-	w.expectReaders("closed later at the same revision", last, "bob carl root", "")
+	w.expectReaders("closed later at the same revision", last, "bob carl root", "authentication is enabled")
 }
 
 func TestSingleBackupsOfOneRevision(t *testing.T) {
 	w := newWorld(t, nil)
 	w.write("secret=1")
-	for _, p := range []*auth.Policy{changed(tenants, "enable"), changed(tenants, "enable", "disable")} {
+	backUp := func(changes ...string) {
 		w.now = w.now.Add(24 * time.Hour)
 		w.writer, w.position = must(w.repository.NewChain(t.Context(), w.now)), w.revision
-		for _, section := range []Section{w.settings, Policy{Policy: *p}, Shards{{}}, Leases{}} {
+		for _, section := range []Section{w.settings, Policy{Policy: *changed(tenants, changes...)}, Shards{{}}, Leases{}} {
 			w.writeState(section)
 		}
 		w.fullBackup()
 	}
+	backUp("enable")
+	backUp("enable", "-user ann")
+	w.expectReaders("after a revocation", Goal{Revision: w.revision}, "bob root", "")
+	backUp("enable", "-user ann", "disable")
 	w.expectReaders("the revision", Goal{Revision: w.revision}, "ann bob root", "authentication is enabled")
 	w.expectReaders("the newest backup", Goal{}, "everybody", "")
 }
@@ -240,31 +332,17 @@ func TestPolicyBeyondTheLastEvents(t *testing.T) {
 	w.writeEvents(Events{After: w.position, UpTo: w.revision})
 	w.write("later=1")
 	w.writeState(Policy{Policy: *changed(tenants, "enable")})
-	w.expectReaders("the newest revision", Goal{}, "ann bob root", "authentication is enabled")
+	w.expectChoices("the newest revision", Goal{}, "everybody", "ann bob root", "authentication was enabled")
 }
 
-func TestPolicyThatCannotBeKnown(t *testing.T) {
-	w := policyWorld(t, &auth.Policy{})
+func TestLostPolicyIsDamage(t *testing.T) {
+	w := policyWorld(t, tenants)
 	w.write("secret=1")
 	goal := Goal{Revision: w.revision}
 	w.write("-secret")
-	w.tick(changed(&auth.Policy{}, "user root", "grant root root", "enable", "disable", "-user root"))
-	_, _, err := w.strictPolicy(goal)
-	wantError(t, err, ErrUncertainUsers)
-
+	w.tick(changed(tenants, "enable"))
 	files := w.names("state/policy")
 	w.files.Remove(files[len(files)-1])
-	_, _, err = w.strictPolicy(goal)
+	_, _, err := w.policyAt(goal, LastSaved)
 	wantError(t, err, ErrDamaged, files[len(files)-1])
-}
-
-// A provisioning job grants the same permissions on each run. That must not look like changes that undid each other.
-func TestRepeatedGrantsTakeNoRightsAway(t *testing.T) {
-	before := changed(tenants, "enable")
-	var common commonPolicy
-	common.addNext(before)
-	common.addNext(changed(before, "both a 1", "both a 2", "grant ann a", "both b 2"))
-	if got := readers(must(common.result())); got != "ann bob root" {
-		t.Errorf("the readers are %s", got)
-	}
 }

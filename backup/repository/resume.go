@@ -62,6 +62,15 @@ func (c *Chain) LastShards(ctx context.Context) (Shards, error) {
 	return readFile(ctx, c.repository, fullName(c.ID, name), decodeShards)
 }
 
+// LastPolicy returns the users and roles as they were last written, or the zero value.
+func (c *Chain) LastPolicy(ctx context.Context) (Policy, error) {
+	name, found := c.stateAt(shard.MaxRevision, lastInstant)[sectionPolicy]
+	if !found {
+		return Policy{}, nil
+	}
+	return readFile(ctx, c.repository, fullName(c.ID, name), decodePolicy)
+}
+
 // Unfinished returns the last partial manifest, if it is newer than every full backup, or else nil. It leaves
 // out ranges whose files are gone. A damaged manifest counts as none, because the copy can begin again.
 func (c *Chain) Unfinished(ctx context.Context) (*Manifest, error) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/access/auth"
 	"github.com/kiloraft/kiloraft/access/limits"
+	"github.com/kiloraft/kiloraft/backup/repository/internal/envelope"
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/placement/pins"
 	"github.com/kiloraft/kiloraft/shard"
@@ -73,6 +74,9 @@ func decodeSettings(r *codec.Reader) Settings {
 type Policy struct {
 	auth.Policy
 	Skipped bool // the backup has left them out, so the cluster may have had some
+	// Changes have led to the policy since the one in the writer's previous file. They begin later if the cluster no
+	// longer had all, and a cluster below version 16 has none.
+	Changes []auth.Change
 }
 
 // The first byte of a Policy.
@@ -92,7 +96,22 @@ func (p Policy) encode() (string, []byte, error) {
 	case p.Enabled:
 		kind = policyEnabled
 	}
-	return sectionPolicy, codec.AppendBytes(append(newPayload(), kind), record), err
+	b := codec.AppendBytes(append(newPayload(), kind), record)
+	if len(p.Changes) > 0 {
+		b[envelope.HeaderBytes] = extendedFormat
+		b = auth.AppendChanges(b, p.Changes...)
+	}
+	return sectionPolicy, b, err
+}
+
+func (p *Policy) decodeExtension(r *codec.Reader) {
+	var err error
+	if p.Changes, err = auth.DecodeChanges(r.Rest()); err == nil {
+		_, err = p.Before(p.Changes) // so that Verify finds what would fail a restore
+	}
+	if err != nil {
+		r.Fail("%v", err)
+	}
 }
 
 func decodePolicy(r *codec.Reader) Policy {

@@ -185,7 +185,7 @@ func (w *Writer) WriteState(ctx context.Context, at Timestamp, s Section) error 
 	if err != nil {
 		return err
 	}
-	digest := sha256.Sum256(buffer)
+	digest := digestOf(s, buffer)
 	w.mu.Lock()
 	previous, unchanged := w.mu.state[section], w.mu.digests[section] == digest
 	if o, optional := s.(optionalSection); optional {
@@ -212,6 +212,16 @@ func (w *Writer) WriteState(ctx context.Context, at Timestamp, s Section) error 
 	w.mu.state[section], w.mu.digests[section] = name, digest
 	w.mu.stateWrites++
 	return nil
+}
+
+// digestOf identifies the content of an encoded section. It ignores the changes that have led to a policy, because the
+// next read of the same policy has none.
+func digestOf(s Section, encoded []byte) [sha256.Size]byte {
+	if p, ok := s.(Policy); ok && len(p.Changes) > 0 {
+		p.Changes = nil
+		_, encoded, _ = p.encode() // it has just succeeded
+	}
+	return sha256.Sum256(encoded)
 }
 
 // StateWrites returns how many files WriteState has written.

@@ -27,7 +27,8 @@
 //     time "10m ago" is by then (point.go). Another request is refused, and leaves the record alone.
 //   - Puts create keys in the backup's order of create revisions. Keys come to share one only with
 //     Config.AllowTies, and the waiters of a lock never do (creations.go).
-//   - The restored users and roles allow nothing that was forbidden at the revision, unless LastSavedUsers is set.
+//   - The restored users and roles are those of the point. If the backup cannot tell them, nothing is changed until
+//     EverythingOptions.Users has a choice.
 //   - Everything and Replace serve no key of a backup with authentication before that is on (replace_users.go). Prefix
 //     changes no user, so it refuses such keys for another cluster that is open and in use (unprotected.go).
 //   - No key that the backup pins to a locality is written before its shard has all replicas there, unless

@@ -15,9 +15,9 @@ import (
 // EverythingOptions are what only a restore of everything takes.
 type EverythingOptions struct {
 	MinRevision client.Revision // at which the cluster begins at least
-	// LastSavedUsers restores the users and roles that were last saved before the point, even if they may have allowed
-	// less by then.
-	LastSavedUsers bool
+	// Users chooses the users and roles if the backup lacks their changes around the point. Without it such a restore
+	// fails with repository.ErrUncertainUsers.
+	Users repository.Side
 }
 
 // Result describes a restore of everything, also one that has failed.
@@ -60,7 +60,7 @@ func Everything(ctx context.Context, c Config, o EverythingOptions) (Result, err
 	}
 	plan, id, err := c.plan(ctx, earlier)
 	if err == nil {
-		err = c.restrictUsers(ctx, plan, id.Point, o)
+		err = c.chooseUsers(ctx, plan, id.Point, o)
 	}
 	if err != nil {
 		return Result{}, err

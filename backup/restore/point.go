@@ -150,18 +150,14 @@ func (id *identity) planAgain(ctx context.Context, r *repository.Repository) (*r
 	return r.Plan(ctx, repository.Goal{Chain: id.Chain, Revision: id.Revision}, shard.ClusterID{})
 }
 
-// restrictUsers gives a plan the users and roles that are safe to restore.
-func (c *Config) restrictUsers(ctx context.Context, plan *repository.Plan, p Point, o EverythingOptions) error {
-	if o.LastSavedUsers {
-		return nil
-	}
-	policy, note, err := plan.StrictPolicy(ctx, p.byRevision)
+// chooseUsers gives a plan the users and roles of its point.
+func (c *Config) chooseUsers(ctx context.Context, plan *repository.Plan, p Point, o EverythingOptions) error {
+	policy, note, err := plan.PolicyAt(ctx, p.byRevision, o.Users)
 	if err != nil {
 		return err
 	}
 	if plan.Policy = policy; note != "" {
-		plan.Notes = append(plan.Notes, note+"; to get the users and roles that were last saved, which may allow "+
-			"access that had been revoked, restore with --replace --last-saved-users")
+		plan.Notes = append(plan.Notes, note)
 	}
 	return nil
 }

@@ -126,7 +126,7 @@ func (r *replacement) run(ctx context.Context) (err error) {
 	if r.plan, r.result.Point, err = r.record.plan(ctx, &r.Config, replaceScope); err != nil {
 		return err
 	}
-	if err := r.restrictUsers(ctx, r.plan, r.result.Point, r.options.EverythingOptions); err != nil {
+	if err := r.chooseUsers(ctx, r.plan, r.result.Point, r.options.EverythingOptions); err != nil {
 		return err
 	}
 	r.result.TargetChanged = r.result.Resumed && !r.DryRun

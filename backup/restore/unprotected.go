@@ -19,7 +19,7 @@ var ErrUnprotected = errors.New("keys that were protected by authentication woul
 
 // wasProtected reports whether authentication was on at a plan's point, or may have been.
 func wasProtected(ctx context.Context, plan *repository.Plan, p Point) (bool, error) {
-	policy, _, err := plan.StrictPolicy(ctx, p.byRevision)
+	policy, _, err := plan.PolicyAt(ctx, p.byRevision, repository.NoSide)
 	if errors.Is(err, repository.ErrUncertainUsers) {
 		return true, nil
 	}

@@ -3,24 +3,24 @@ package restore
 import (
 	"context"
 	"errors"
-	"strings"
 	"testing"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/authpb"
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kiloraft/kiloraft/backup"
 	"github.com/kiloraft/kiloraft/backup/repository"
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/migrate/bulkload"
 	"github.com/kiloraft/kiloraft/test/kit/clustertest"
-	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
-func TestAuthenticationThatWasEnabledWhileTheBackupWasAway(t *testing.T) {
-	cputest.Long(t)
-	t.Parallel()
-	ctx, source := t.Context(), newSite(t, clustertest.Config{})
+// changeUsersWhileTheBackupIsAway returns a site whose backup has missed the moments around a revision. At that revision
+// authentication was on, and the user app had a role.
+func changeUsersWhileTheBackupIsAway(t *testing.T, cfg clustertest.Config) (*site, repository.Goal) {
+	ctx, source := t.Context(), newSite(t, cfg)
 	running, stop := context.WithCancel(ctx)
 	stopped := make(chan error)
 	go func() {
@@ -30,33 +30,60 @@ func TestAuthenticationThatWasEnabledWhileTheBackupWasAway(t *testing.T) {
 	source.awaitBackup()
 	stop()
 	must(0, <-stopped)
+	addUser := func(name string) {
+		must(source.auth.UserAdd(ctx, &etcdpb.AuthUserAddRequest{Name: name, Options: &authpb.UserAddOptions{NoPassword: true}}))
+	}
 	must(source.auth.UserAdd(ctx, &etcdpb.AuthUserAddRequest{Name: "root", Password: password}))
 	must(source.auth.UserGrantRole(ctx, &etcdpb.AuthUserGrantRoleRequest{User: "root", Role: "root"}))
+	addUser("app")
+	must(source.auth.UserGrantRole(ctx, &etcdpb.AuthUserGrantRoleRequest{User: "app", Role: "root"}))
 	must(source.auth.AuthEnable(ctx, &etcdpb.AuthEnableRequest{}))
+	addUser("job")
+	must(source.auth.UserDelete(ctx, &etcdpb.AuthUserDeleteRequest{Name: "job"}))
 	goal := repository.Goal{Revision: source.put("secret", "value")}
+	must(source.auth.UserRevokeRole(ctx, &etcdpb.AuthUserRevokeRoleRequest{Name: "app", Role: "root"}))
+	addUser("later")
 	source.deleteAll("secret")
 	source.startBackup()
+	return source, goal
+}
 
+func TestUsersThatChangedWhileTheBackupWasAway(t *testing.T) {
+	t.Parallel()
+	source, goal := changeUsersWhileTheBackupIsAway(t, clustertest.Config{})
 	for _, replaces := range []bool{false, true} {
 		target := newSite(t, clustertest.Config{})
-		c, warned := target.from(source.files, goal), ""
-		if must(Everything(ctx, dryRunOf(c), EverythingOptions{LastSavedUsers: true})).AuthEnabled {
-			t.Error("the last saved users have authentication")
-		}
-		c.Warn = func(text string) { warned += text }
 		if replaces {
 			target.put("used", "")
-			c.Target = target.asRoot(source.files, goal).Target
-			must(target.replace(c))
+			must(target.replace(target.asRoot(source.files, goal)))
 		} else {
-			must(Everything(ctx, c, EverythingOptions{}))
+			must(Everything(t.Context(), target.from(source.files, goal), EverythingOptions{}))
 		}
-		if _, err := target.Client().Get(ctx, []byte("secret")); err == nil || errors.Is(err, client.ErrNotFound) {
-			t.Errorf("a read without a login: %v", err)
+		target.expectProtected("after the restore")
+		if p := target.policy(); len(p.Users) != 2 || !p.User("app").HasRole("root") || len(target.scan("secret", 0)) != 1 {
+			t.Errorf("the secret is missing, or the users are %+v", p.Users)
 		}
-		if len(target.scan("secret", 0)) != 1 || !strings.Contains(warned, "authentication is enabled") {
-			t.Errorf("root lacks the secret, or the warning is %q", warned)
+	}
+}
+
+func TestUsersThatTheBackupCannotTell(t *testing.T) {
+	t.Parallel()
+	source, goal := changeUsersWhileTheBackupIsAway(t, clustertest.Config{Version: clusterversion.V15})
+	ctx, target := t.Context(), newSite(t, clustertest.Config{})
+	c := target.asRoot(source.files, goal)
+	if _, err := Everything(ctx, c, EverythingOptions{}); !errors.Is(err, repository.ErrUncertainUsers) {
+		t.Errorf("into a new cluster: %v", err)
+	}
+	for side, users := range map[repository.Side]int{repository.LastSaved: 0, repository.NextSaved: 3} {
+		if got := must(Everything(ctx, dryRunOf(c), EverythingOptions{Users: side})); got.Users != users {
+			t.Errorf("side %d has %d users", side, got.Users)
 		}
+	}
+	target.put("used", "1")
+	_, err := target.replace(c)
+	if !errors.Is(err, repository.ErrUncertainUsers) || len(target.policy().Users)+len(target.unfinished()) > 0 ||
+		target.text("") != "used=1" {
+		t.Errorf("into a used cluster: %v", err)
 	}
 }
 

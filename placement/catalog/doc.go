@@ -18,7 +18,8 @@
 //     change of its own.
 //   - An ID is never allocated twice, not even if the answer was lost.
 //   - A record changes only by compare-and-put with the value that the change was made from. A
-//     record that does not decode is never overwritten.
+//     record that does not decode is never overwritten. The exception is the ring with the history of the policy,
+//     whose writers all put the same bytes.
 //   - The package keeps no state between calls, caches nothing, and never decides where replicas
 //     go.
 //
@@ -30,6 +31,8 @@
 //     to 1,024 bytes of text.
 //   - "events/N" (version 15) is one of 512 records with a batch of splits, merges and moves. The counter "id/events"
 //     numbers the batches (events.go).
+//   - The "policy" record has format 2 from the first change of users or roles under version 16 on. It then has the
+//     last changes, and "policy-history/N" is one of 512 records with a batch of earlier ones (policy_history.go).
 //   - The "roster" record (version 8) stores each member's ID, role, name, URLs and takeover step, and the token of the
 //     process that received the ID. Since version 9, it also records whether a promotion is unanswered, and
 //     since version 13 the digest of the member's --initial-cluster-token and the ID as which it was added. Every

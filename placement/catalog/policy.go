@@ -18,15 +18,20 @@ type PolicyRecord struct {
 	Confirmed bool
 	// Sequence grows with each write of the record, by 1 except after a recovery. It is 0 in a cluster that has none.
 	Sequence uint64
+	// ChangeUnixNanos is set by a PolicyEdit whose change enters the history, which needs cluster version 16. It is 0 in a
+	// record that was read.
+	ChangeUnixNanos int64
 
+	history       policyHistory
 	writers       []uint64 // IDs of the last writes, the newest first
 	value         []byte
 	encodedPolicy []byte // the end of value
 }
 
 const (
-	policyFormat  = 1
-	flagConfirmed = 1
+	policyFormat        = 1
+	policyHistoryFormat = 2 // has the history between the flags and the policy
+	flagConfirmed       = 1
 	// policyWritersMax is the number of later writes after which a writer whose answer was lost cannot learn its outcome.
 	policyWritersMax = 64
 	// policyRacesMax bounds the races that one change may lose. Each means that another change has succeeded.
@@ -69,8 +74,12 @@ func (p *PolicyRecord) encode() error {
 	if p.Confirmed {
 		flags = flagConfirmed
 	}
-	p.value = append(append(b, flags), policy...)
-	p.encodedPolicy = p.value[len(b)+1:]
+	b = append(b, flags)
+	if p.HasHistory() {
+		b = codec.AppendBytes(codec.AppendUvarints(b, p.history.batches), p.history.recent)
+	}
+	p.value = append(b, policy...)
+	p.encodedPolicy = p.value[len(b):]
 	return nil
 }
 
@@ -80,7 +89,7 @@ func DecodePolicyRecord(value []byte) (*PolicyRecord, error) {
 		return &PolicyRecord{Policy: &auth.Policy{}}, nil
 	}
 	r := codec.NewReader(value)
-	r.Format(policyFormat)
+	hasHistory := r.Format(policyFormat, policyHistoryFormat) == policyHistoryFormat
 	p := &PolicyRecord{Sequence: r.Uvarint(), value: value}
 	writers := r.Uvarint()
 	if writers == 0 || writers > min(p.Sequence, policyWritersMax) {
@@ -96,6 +105,12 @@ func DecodePolicyRecord(value []byte) (*PolicyRecord, error) {
 		r.Fail("the flags %#x", flags)
 	}
 	p.Confirmed = flags == flagConfirmed
+	if hasHistory {
+		p.history = policyHistory{batches: r.Uvarint(), recent: r.Bytes()}
+	}
+	if hasHistory != p.HasHistory() {
+		r.Fail("the history is empty")
+	}
 	p.encodedPolicy = r.Rest()
 	err := r.Done()
 	if err != nil {
@@ -124,7 +139,11 @@ func (p *PolicyRecord) stamp() []byte {
 }
 
 func (p *PolicyRecord) head() []byte {
-	return codec.AppendUvarints([]byte{policyFormat}, p.Sequence, uint64(len(p.writers)))
+	format := byte(policyFormat)
+	if p.HasHistory() {
+		format = policyHistoryFormat
+	}
+	return codec.AppendUvarints([]byte{format}, p.Sequence, uint64(len(p.writers)))
 }
 
 // orNewer returns the record that has a value or a stamp, which is p itself if that has not changed.
@@ -209,15 +228,18 @@ func (w *policyWriter) propose() {
 		w.done(w.current, nil)
 		return
 	}
-	if err == nil {
-		err = next.succeed(w.current, w.id)
-	}
 	if err != nil {
 		w.fail(err)
 		return
 	}
-	w.sent = next
-	w.send()
+	w.enterChange(next, func() {
+		if err := next.succeed(w.current, w.id); err != nil {
+			w.fail(err)
+			return
+		}
+		w.sent = next
+		w.send()
+	})
 }
 
 func (w *policyWriter) send() {

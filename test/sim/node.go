@@ -251,6 +251,7 @@ func (n *Node) serve(id storage.Identity) {
 		Links: n.linksDialer(), Logger: c.logger(n.Name), Stop: n.stop, CommandVersion: commandVersion, IgnorePolicy: !c.hasPolicy,
 		Raft: n.raftConfig(), AdvanceBoundBy: c.advanceBoundBy, FeedBytes: c.feedBytes, Counts: c.countConfig(n), Sweeps: c.sweeps, NamedLeaseKeysMax: c.namedLeaseKeysMax,
 		UnixNow: func() uint64 { return 0 }, MayBeStandby: new(atomic.Bool),
+		WallClock: func() time.Time { return time.Unix(1, 0) },
 		// The scenarios drive restores and standbys themselves, also where a node would go on by itself.
 		ContinueRestore: func() {}, ContinueStandby: func() {},
 		// A simulated process has no metrics, history, log level or certificates.

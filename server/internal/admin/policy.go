@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"crypto/rand"
+	"math"
 
 	"github.com/kiloraft/kiloraft/access/auth"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
@@ -10,14 +11,20 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// ExportPolicy returns the users and roles, without the token key.
-func (s *Service) ExportPolicy(ctx context.Context, _ *pb.ExportPolicyRequest) (*pb.ExportPolicyResponse, error) {
-	view, err := await.Meta(ctx, s.cfg.Node.Policy().Read)
+// ExportPolicy returns the users and roles, without the token key, and on request their last changes.
+func (s *Service) ExportPolicy(ctx context.Context, q *pb.ExportPolicyRequest) (*pb.ExportPolicyResponse, error) {
+	after := uint64(math.MaxUint64)
+	if q.ChangesAfter != nil {
+		after = *q.ChangesAfter
+	}
+	history, err := await.Meta(ctx, func(done func(auth.History, error)) {
+		s.cfg.Node.Policy().ReadHistory(after, done)
+	})
 	if err != nil {
 		return nil, err
 	}
-	exported, err := view.Policy().Export()
-	return &pb.ExportPolicyResponse{Policy: exported}, err
+	exported, err := history.Policy.Export()
+	return &pb.ExportPolicyResponse{Policy: exported, Changes: auth.AppendChanges(nil, history.Changes...)}, err
 }
 
 // ImportPolicy replaces the users and roles during a restore.

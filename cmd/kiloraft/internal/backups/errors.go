@@ -33,7 +33,8 @@ func (l *locationFlags) nextStep(err error) string {
 	case is(repository.ErrForeign):
 		return "pass a different --to; another cluster can write here only if it was restored from this backup"
 	case is(repository.ErrUncertainUsers):
-		return "choose another --time or --revision, or pass --last-saved-users to restore with authentication off"
+		return "nothing was changed; pass --last-saved-users for the users and roles from before these changes, " +
+			"or --next-saved-users for those from after them, or choose another --time or --revision"
 	case is(repository.ErrKeyMissing):
 		return "pass --key-file"
 	case is(repository.ErrWrongKey):

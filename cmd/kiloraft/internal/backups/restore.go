@@ -50,6 +50,7 @@ type restoreRun struct {
 	cancel, replaces, yes bool
 	strictOrder           bool
 	lastSavedUsers        bool
+	nextSavedUsers        bool
 	allowUnprotected      bool
 	skipPins              bool
 	dryRun                *bool
@@ -116,9 +117,12 @@ func restoreCommand(cc *cli.Context) *cobra.Command {
 		"replace the contents of a cluster that has already been used, deleting keys that are not in the backup")
 	f.BoolVar(&r.yes, "yes", false, "skip the confirmation prompt")
 	f.BoolVar(&r.lastSavedUsers, "last-saved-users", false,
-		"if users or roles changed around the restore point, restore them as they were last saved before it, even "+
-			"though that may allow access that had been revoked")
-	cli.GroupFlags(r.cmd, "Full restore", "min-revision", "replace", "yes", "last-saved-users")
+		"if the backup cannot tell which users and roles applied at the restore point, restore those that were last "+
+			"saved before it, even though that may allow access that had been revoked")
+	f.BoolVar(&r.nextSavedUsers, "next-saved-users", false,
+		"if the backup cannot tell which users and roles applied at the restore point, restore those that were saved "+
+			"next after it, even though that may allow access that was granted later")
+	cli.GroupFlags(r.cmd, "Full restore", "min-revision", "replace", "yes", "last-saved-users", "next-saved-users")
 	f.StringVar(&r.prefixText, "prefix", "", "restore only the keys with prefix `P`")
 	f.StringVar(&r.asText, "as", "", "write the restored keys under prefix `Q` instead of under --prefix")
 	f.BoolVar(&r.prefix.Overwrite, "overwrite", false,
@@ -156,6 +160,10 @@ func (r *restoreRun) checkFlags() (err error) {
 		return cli.Usagef("--min-revision applies only to a full restore and cannot be combined with --prefix")
 	case given("prefix") && r.lastSavedUsers:
 		return cli.Usagef("--last-saved-users applies only to a full restore and cannot be combined with --prefix")
+	case given("prefix") && r.nextSavedUsers:
+		return cli.Usagef("--next-saved-users applies only to a full restore and cannot be combined with --prefix")
+	case r.lastSavedUsers && r.nextSavedUsers:
+		return cli.Usagef("pass --last-saved-users or --next-saved-users, not both")
 	case shard.Revision(r.minRevision) > shard.AdvanceRevisionMax:
 		return cli.Usagef("--min-revision is %d, the limit is %d", r.minRevision, shard.AdvanceRevisionMax)
 	case r.cancel && *r.dryRun:
@@ -220,8 +228,8 @@ func (r *restoreRun) commandLine() cli.CommandLine {
 		With("prefix", r.prefixText).With("as", r.asText).WithSwitch("overwrite", r.prefix.Overwrite).
 		WithSwitch("drop-ended-leases", r.prefix.DropEndedLeases).
 		WithSwitch("replace", r.replaces).WithSwitch("yes", r.yes).WithSwitch("strict-order=false", !r.strictOrder).
-		WithSwitch("last-saved-users", r.lastSavedUsers).WithSwitch("allow-unprotected", r.allowUnprotected).
-		WithSwitch("skip-pins", r.skipPins).
+		WithSwitch("last-saved-users", r.lastSavedUsers).WithSwitch("next-saved-users", r.nextSavedUsers).
+		WithSwitch("allow-unprotected", r.allowUnprotected).WithSwitch("skip-pins", r.skipPins).
 		With("min-revision", r.minRevision.String()).With("temp-dir", absolute(r.tempDir)))
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/kiloraft/kiloraft/backup/repository"
 	"github.com/kiloraft/kiloraft/backup/restore"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
 	"github.com/kiloraft/kiloraft/internal/words"
@@ -38,7 +39,14 @@ func (r *restoreRun) restoreEverything(ctx context.Context, config restore.Confi
 }
 
 func (r *restoreRun) everythingOptions() restore.EverythingOptions {
-	return restore.EverythingOptions{MinRevision: shard.Revision(r.minRevision), LastSavedUsers: r.lastSavedUsers}
+	o := restore.EverythingOptions{MinRevision: shard.Revision(r.minRevision)}
+	switch {
+	case r.lastSavedUsers:
+		o.Users = repository.LastSaved
+	case r.nextSavedUsers:
+		o.Users = repository.NextSaved
+	}
+	return o
 }
 
 func (r *restoreRun) printEverything(result restore.Result, err error) error {
