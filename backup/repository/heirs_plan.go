@@ -8,7 +8,8 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// A HistoriesError refuses a goal that may mean the history of more than one cluster. Name the chain of a choice.
+// A HistoriesError refuses a goal that may mean the history of more than one cluster. Name the chain of a choice as
+// Goal.History.
 type HistoriesError struct {
 	Location string
 	Choices  []HistoryChoice // the original cluster is first
@@ -25,8 +26,12 @@ func (e *HistoriesError) Error() string {
 }
 
 // PlanFor is Plan for a restore into a cluster, which may be zero. It never guesses between histories. It takes the
-// target's own, or the only one that the goal can mean, and otherwise fails with a *HistoriesError.
+// one that the goal names, the target's own, or the only one that the goal can mean, and otherwise fails with a
+// *HistoriesError.
 func (s *Survey) PlanFor(ctx context.Context, goal Goal, target shard.ClusterID) (*Plan, error) {
+	if goal.History != "" {
+		return s.planInHistory(ctx, goal)
+	}
 	if goal.Chain != "" || len(s.histories) == 1 {
 		return s.Plan(ctx, goal)
 	}
@@ -54,6 +59,39 @@ func (s *Survey) PlanFor(ctx context.Context, goal Goal, target shard.ClusterID)
 		ambiguous.Choices = append(ambiguous.Choices, choice)
 	}
 	return nil, ambiguous
+}
+
+// planInHistory plans a goal that names its history. Two chains of a cluster that went back in time may have the same
+// revision, and those of a clock that was set back the same time. The named chain decides between them.
+func (s *Survey) planInHistory(ctx context.Context, goal Goal) (*Plan, error) {
+	named := s.Chain(goal.History)
+	if named == nil && !s.mayHaveExpired(goal.History) {
+		return nil, refuse(ErrOutsideWindows, "the repository at %v has no chain %q", s.repository, goal.History)
+	}
+	if hasPoint := goal.Revision != 0 || !goal.Time.IsZero(); hasPoint && named != nil && named.mayHave(goal) {
+		goal.Chain = named.ID
+	}
+	return s.only(s.historyOf(goal.History)).Plan(ctx, goal)
+}
+
+// mayHaveExpired tells a chain that is gone from a mistyped name, which would otherwise count as the founder's.
+func (s *Survey) mayHaveExpired(id ChainID) bool {
+	if !chainPattern.MatchString(string(id)) {
+		return false
+	}
+	newest := s.historyOf(id).newest
+	hasItsNumber := func(other ChainID) bool { return other != id && other.number() == id.number() }
+	return newest != "" && id.number() < newest.number() && !slices.ContainsFunc(s.ids, hasItsNumber)
+}
+
+// IsSameHistory reports whether two chains belong to one cluster.
+func (r *Repository) IsSameHistory(ctx context.Context, a, b ChainID) (bool, error) {
+	histories, err := r.readHeirs(ctx)
+	if err != nil {
+		return false, err
+	}
+	s := Survey{histories: histories}
+	return s.historyOf(a) == s.historyOf(b), nil
 }
 
 // mayBeMeant reports whether a goal may be about a history. That need not be able to restore it: if production's backup

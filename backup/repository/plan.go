@@ -13,6 +13,9 @@ import (
 
 // A Goal says what to restore. The zero value is the newest revision.
 type Goal struct {
+	// History is any chain of a cluster, also one that has expired, and stands for all chains of that cluster. It is
+	// itself preferred only for a revision or a time that it has. Survey.Plan ignores it, and PlanFor does not.
+	History  ChainID
 	Chain    ChainID        // "": the newest chain that has the revision or the time
 	Revision shard.Revision // 0: none
 	Time     time.Time      // zero: none. Nothing that began after it is restored.

@@ -65,7 +65,7 @@ func (r *Repository) skim(ctx context.Context, goal Goal) (*Survey, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Survey{repository: r}
+	s := &Survey{repository: r, ids: slices.Clone(ids)}
 	if s.histories, err = r.readHeirs(ctx); err != nil {
 		return nil, err
 	}
@@ -91,7 +91,7 @@ func (r *Repository) skim(ctx context.Context, goal Goal) (*Survey, error) {
 			}
 		}
 		ids = slices.DeleteFunc(ids[len(chains):], func(id ChainID) bool {
-			return continuous[s.historyOf(id)] >= enough && id != goal.Chain
+			return continuous[s.historyOf(id)] >= enough && id != goal.Chain && id != goal.History
 		})
 	}
 	slices.Reverse(s.Chains)

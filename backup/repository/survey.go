@@ -22,8 +22,9 @@ type Survey struct {
 
 	repository *Repository
 	histories  []history
-	hidden     []*Chain // of other clusters
-	strays     []string // the first files with names that no writer makes
+	ids        []ChainID // of all chains, also those that a skim leaves out
+	hidden     []*Chain  // of other clusters
+	strays     []string  // the first files with names that no writer makes
 }
 
 // Survey lists the repository. It reads the manifests, and for each window the file with its first timestamp.
@@ -67,6 +68,7 @@ func (s *Survey) add(file location.File) {
 		}
 		if !isKnown {
 			s.Chains = append(s.Chains, newChain(s.repository, ChainID(folder)))
+			s.ids = append(s.ids, ChainID(folder))
 		}
 		s.Chains[len(s.Chains)-1].add(name, file.Size)
 	}

@@ -100,7 +100,11 @@ func (c *Config) repeated(ctx context.Context, id *identity, record *bulkload.Re
 				bulkload.ErrNotNew, record.Description)
 		}
 	}
-	if !c.repeats(id) {
+	repeats, err := c.repeats(ctx, id)
+	if err != nil {
+		return Result{}, err
+	}
+	if !repeats {
 		_, wanted, err := c.plan(ctx, nil)
 		if err != nil {
 			return Result{}, err

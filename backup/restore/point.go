@@ -78,10 +78,23 @@ func fromUnixNanos(n int64) time.Time {
 }
 
 // repeats reports whether the configured goal is the one that an earlier restore was given, or names its revision.
-func (c *Config) repeats(earlier *identity) bool {
+func (c *Config) repeats(ctx context.Context, earlier *identity) (bool, error) {
+	if earlier == nil || !c.repeatsPoint(earlier) {
+		return false, nil
+	}
 	switch goal := c.Goal; {
-	case earlier == nil, goal.Chain != "" && goal.Chain != earlier.Chain:
-		return false
+	case goal.Chain != "":
+		return goal.Chain == earlier.Chain, nil
+	case goal.History == "", goal.History == earlier.Chain:
+		return true, nil
+	case goal.Revision != 0: // two chains of a history may differ at one revision, so only the plan tells
+		return false, nil
+	}
+	return c.Repository.IsSameHistory(ctx, c.Goal.History, earlier.Chain)
+}
+
+func (c *Config) repeatsPoint(earlier *identity) bool {
+	switch goal := c.Goal; {
 	case goal.Revision != 0:
 		return goal.Revision == earlier.Revision
 	case goal.Time.IsZero():
@@ -103,7 +116,11 @@ func (c *Config) recorded(text, command string) *identity {
 // earlier may be nil.
 func (c *Config) plan(ctx context.Context, earlier *identity) (*repository.Plan, identity, error) {
 	c.Progress(Progress{Phase: phaseListing})
-	if !c.repeats(earlier) {
+	repeats, err := c.repeats(ctx, earlier)
+	if err != nil {
+		return nil, identity{}, err
+	}
+	if !repeats {
 		if err := c.checkDistance(ctx); err != nil {
 			return nil, identity{}, err
 		}

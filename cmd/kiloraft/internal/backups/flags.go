@@ -55,7 +55,8 @@ func (f *rateFlag) Set(text string) error {
 // timeFlag is an instant. It is zero if the flag is not given.
 type timeFlag struct {
 	time.Time
-	ago time.Duration // 0 unless it was given as a distance from now
+	text string        // as it was given
+	ago  time.Duration // 0 unless it was given as a distance from now
 }
 
 func (f *timeFlag) Type() string { return "time" }
@@ -75,7 +76,7 @@ func (f *timeFlag) Set(text string) (err error) {
 	if err != nil && !strings.ContainsAny(text, " :@") { // the shell may have cut it
 		return fmt.Errorf("%w; a time with spaces needs quotes", err)
 	}
-	f.ago = 0
+	f.text, f.ago = text, 0
 	if later, _ := input.ParseTime(text, now.Add(time.Second)); !later.Equal(f.Time) {
 		f.ago = now.Sub(f.Time)
 	}

@@ -79,7 +79,8 @@ func restoreCommand(cc *cli.Context) *cobra.Command {
 			"Keys that were pinned to a locality stay there. The command sets their pins before it writes them, and " +
 			"fails if the cluster does not have that locality, unless you pass --skip-pins.\n\n" +
 			"If several clusters have backed up to the location, such as an original and a restored one, the command " +
-			"does not guess which history you mean. It lists them, and you select one with --chain.\n\n" +
+			"does not guess which history you mean. It lists them, and you select one by passing any of its " +
+			"chains to --chain. That choice stays valid as the cluster takes further backups.\n\n" +
 			"This command requires an admin certificate or the root user. It is unrelated to `kiloraft debug " +
 			"restore`, which reads a node's store after a recovery." + cli.KeyHelp,
 		Example: `  kiloraft restore --from ./backups --time "10m ago" --prefix user/
@@ -108,8 +109,8 @@ func restoreCommand(cc *cli.Context) *cobra.Command {
 		"restore the last revision before time `T`, either a timestamp with a time zone (2026-03-01T14:05:00Z) or "+
 			"a relative time (\"10m ago\")")
 	f.Var(cli.WordFlag(&r.chain), "chain",
-		"restore from backup chain `C`; required to choose between the histories of several clusters (default: the "+
-			"newest chain that covers the requested revision or time)")
+		"restore from the history of the cluster that wrote backup chain `C`, including its earlier and later chains; "+
+			"required if several clusters have backed up to the location")
 	cli.GroupFlags(r.cmd, "Restore point", "revision", "time", "chain")
 	f.Var(&r.minRevision, "min-revision",
 		"start new revisions at or above `REVISION`, such as the highest revision that clients have seen")
@@ -190,7 +191,7 @@ func (r *restoreRun) run(ctx context.Context) error {
 	}
 	return r.withTarget(ctx, func(t bulkload.Target) error {
 		goal := repository.Goal{
-			Chain: repository.ChainID(r.chain), Revision: shard.Revision(r.revision), Time: r.time.Time,
+			History: repository.ChainID(r.chain), Revision: shard.Revision(r.revision), Time: r.time.Time,
 		}
 		config := restore.Config{Target: t, Repository: source, Command: r.commandLine().String(), TempDir: r.tempDir, DryRun: *r.dryRun,
 			AllowTies: !r.strictOrder, AllowUnprotected: r.allowUnprotected, SkipPins: r.skipPins,
@@ -223,8 +224,11 @@ func (r *restoreRun) withTarget(ctx context.Context, do func(bulkload.Target) er
 
 // commandLine returns the command that continues this one in any shell and at any later time: "10m ago" has become a time,
 // and variables have become flags.
-func (r *restoreRun) commandLine() cli.CommandLine {
-	return r.connecting(r.from.reading("restore").With("chain", r.chain).With("revision", r.revision.String()).With("time", r.time.String()).
+func (r *restoreRun) commandLine() cli.CommandLine { return r.commandLineAt(r.time.String()) }
+
+func (r *restoreRun) commandLineAt(timeText string) cli.CommandLine {
+	return r.connecting(r.from.reading("restore").With("chain", r.chain).With("revision", r.revision.String()).
+		With("time", timeText).
 		With("prefix", r.prefixText).With("as", r.asText).WithSwitch("overwrite", r.prefix.Overwrite).
 		WithSwitch("drop-ended-leases", r.prefix.DropEndedLeases).
 		WithSwitch("replace", r.replaces).WithSwitch("yes", r.yes).WithSwitch("strict-order=false", !r.strictOrder).
@@ -234,13 +238,14 @@ func (r *restoreRun) commandLine() cli.CommandLine {
 }
 
 // explainHistories prints a command for each history, if the error asks for a choice. --chain comes last, so that a
-// command which was copied only in part is refused again.
+// command which was copied only in part is refused again. The time stays as it was typed, because the command may
+// become that of a nightly job.
 func (r *restoreRun) explainHistories(err error) error {
 	ambiguous, ok := errors.AsType[*repository.HistoriesError](err)
 	if !ok {
 		return err
 	}
-	line := r.commandLine().WithSwitch("dry-run", *r.dryRun)
+	line := r.commandLineAt(r.time.text).WithSwitch("dry-run", *r.dryRun)
 	for _, c := range ambiguous.Choices {
 		fmt.Fprintf(r.Stderr, "%s\n  %v\n\n", c.Description, line.With("chain", string(c.Chain)))
 	}
