@@ -3,6 +3,7 @@ package leasedkey
 import (
 	"bytes"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/kiloraft/kiloraft/shard"
@@ -33,10 +34,17 @@ func LockOf(key []byte, lease shard.LeaseID) []byte {
 	}
 	name := key[n:]
 	random := len(name) >= randomNameBytes && len(bytes.Trim(name, randomNameAlphabet)) == 0
-	if random || string(name) == strconv.FormatInt(int64(lease), 16) {
+	if random || spellsLease(string(name), lease) {
 		return key[:n]
 	}
 	return nil
+}
+
+// spellsLease reports whether a name is the ID of a lease, in any form that scripts get it: etcd's libraries print
+// hexadecimal digits, etcdctl pads them with zeros to 16, and JSON has the decimal number.
+func spellsLease(name string, lease shard.LeaseID) bool {
+	name = strings.TrimLeft(name, "0")
+	return strings.EqualFold(name, strconv.FormatInt(int64(lease), 16)) || name == strconv.FormatInt(int64(lease), 10)
 }
 
 // HasHolder reports whether a key stands for a running program. ttl is that with which its lease was granted.

@@ -29,3 +29,15 @@ func TestHasHolder(t *testing.T) {
 		}
 	}
 }
+
+func TestLockOfKnowsEachFormOfALeaseID(t *testing.T) {
+	const lease = shard.LeaseID(0x007a00000000beef)
+	for name, want := range map[string]string{
+		"7a00000000beef": "jobs/", lease.String(): "jobs/", "007A00000000BEEF": "jobs/", "34339947158748911": "jobs/",
+		"": "", "0000000000000000": "", "7a00000000beef00": "", "7abeef": "", "x007a00000000beef": "",
+	} {
+		if got := LockOf([]byte("jobs/"+name), lease); string(got) != want {
+			t.Errorf("the key %q belongs to the lock %q, want %q", name, got, want)
+		}
+	}
+}
