@@ -56,6 +56,12 @@ type PrefixResult struct {
 	Counts
 }
 
+// SkippedAll reports whether some keys differ from the backup, and none was restored. It is false for the repetition of
+// a restore that has succeeded, although that skips the same keys.
+func (r PrefixResult) SkippedAll() bool {
+	return r.Written+r.Replaced+r.WrittenBack == 0 && r.Kept+r.LeaseEnded > 0
+}
+
 // prefixRestore is one call of Prefix.
 type prefixRestore struct {
 	Config
@@ -125,7 +131,7 @@ func (p *prefixRestore) write(ctx context.Context, plan *repository.Plan, foreig
 		return err
 	}
 	p.writer = batchWriter{target: p.Target, overwrite: p.options.Overwrite, dryRun: p.DryRun, foreignLeases: foreignLeases, beforeWrite: p.beforeWrite}
-	p.writer.dropEndedLeases = p.options.DropEndedLeases
+	p.writer.dropEndedLeases, p.writer.point = p.options.DropEndedLeases, plan.Revision
 	p.absent.dir = p.TempDir
 	defer p.absent.close()
 	if err := p.writeAll(ctx, reader.Keys); err != nil {

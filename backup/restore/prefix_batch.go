@@ -28,6 +28,8 @@ type Counts struct {
 	Unchanged  int64 // had the backup's value already
 	Kept       int64 // differ and are left alone: without Overwrite, or because somebody wrote them during the restore
 	LeaseEnded int64 // would have been written, but their lease has ended or belongs to another cluster
+	// WrittenBack is how many of Unchanged have got the backup's value again since, as by an earlier run of the restore.
+	WrittenBack int64
 }
 
 func (c *Counts) add(d Counts) {
@@ -36,6 +38,7 @@ func (c *Counts) add(d Counts) {
 	c.Unchanged += d.Unchanged
 	c.Kept += d.Kept
 	c.LeaseEnded += d.LeaseEnded
+	c.WrittenBack += d.WrittenBack
 }
 
 // entry is a key of the backup under its name in the cluster.
@@ -57,6 +60,7 @@ func (e entry) put() client.BatchOp {
 // found is what the cluster has for an entry.
 type found struct {
 	revision client.Revision // 0: no value
+	created  client.Revision
 	equal    bool
 }
 
@@ -65,6 +69,7 @@ type batchWriter struct {
 	target            bulkload.Target
 	overwrite, dryRun bool
 	dropEndedLeases   bool
+	point             client.Revision             // that is restored
 	foreignLeases     bool                        // the backup's IDs of leases mean nothing in the cluster
 	beforeWrite       func(context.Context) error // is called before each transaction
 }
@@ -124,6 +129,9 @@ func (w *batchWriter) needed(ctx context.Context, entries []entry, counts *Count
 		switch {
 		case has[i].equal:
 			counts.Unchanged++
+			if has[i].created != e.created || (w.overwrite && has[i].revision > w.point) {
+				counts.WrittenBack++
+			}
 		case e.compared && has[i].revision != e.revision, has[i].revision != 0 && !w.overwrite:
 			counts.Kept++
 		case e.lease != 0 && !alive[e.lease] && !w.dropEndedLeases:
@@ -159,7 +167,7 @@ func (w *batchWriter) lookUp(ctx context.Context, entries []entry) ([]found, err
 		}
 		for _, row := range rows {
 			if i, ok := search(row.Key); ok {
-				has[i] = found{revision: row.Revision, equal: bytes.Equal(row.Value, entries[i].value)}
+				has[i] = found{row.Revision, row.CreateRevision, bytes.Equal(row.Value, entries[i].value)}
 			}
 		}
 		if resume == nil {

@@ -51,11 +51,24 @@ func TestResults(t *testing.T) {
 	restore := "restore --from " + dir
 	put("a/2", "y")
 	runOn(t, live, restore).Fails(t, cli.ExitFailed, "not empty", "--prefix to restore")
-	runOn(t, live, restore+" --prefix b/").Succeeds(t, `no key has the prefix "b/" at revision 3`)
-	runOn(t, live, restore+" --prefix a/").Succeeds(t, "restored 0 of 2 keys", "pass --overwrite")
+	runOn(t, live, restore+" --prefix b/").Fails(t, cli.ExitNotFound, `no key has the prefix "b/" at revision 3`)
+	for _, flags := range []string{"", " --dry-run"} {
+		r := runOn(t, live, restore+" --prefix a/"+flags)
+		if r.Code != cli.ExitFailed || !strings.Contains(r.Stdout, " 0 of 2 keys") ||
+			!strings.Contains(r.Stderr, "from the backup in 1 key; pass --overwrite") {
+			t.Errorf("a restore that skips the only key that differs: %+v", r)
+		}
+	}
 	runOn(t, live, restore+" --prefix a/ --overwrite --dry-run").Succeeds(t, "would restore 1 of 2 keys", "nothing was changed")
 	runOn(t, live, restore+" --prefix a/ --overwrite -o json").HasJSON(t, `{"revision": 3, "replaced": 1, "unchanged": 1, "dry_run": false}`)
 	runOn(t, live, restore+" --prefix a/ --as b/ -o json").HasJSON(t, `{"written": 2}`)
+	runOn(t, live, restore+" --prefix a/").Succeeds(t, "nothing to restore", "already has the 2 keys")
+	put("a/2", "y")
+	if _, err := c.Delete(t.Context(), []byte("a/1")); err != nil {
+		t.Fatal(err)
+	}
+	runOn(t, live, restore+" --prefix a/").Succeeds(t, "restored 1 of 2 keys")
+	runOn(t, live, restore+" --prefix a/").Succeeds(t, "restored 0 of 2 keys") // the same command again
 	runOn(t, live, "restore --cancel -o json").IsJSON(t, cli.ExitDone, `{"cancelled":[]}`)
 
 	ranges, _ := filepath.Glob(filepath.Join(dir, "*/full/*/range-*"))

@@ -62,7 +62,7 @@ func TestNoRefusalIsADeadEnd(t *testing.T) {
 			HasJSON(t, fmt.Sprintf(`{"revision": 2, "keys": 1, "dry_run": %t}`, flags != ""))
 	}
 	runOn(t, fresh, restore).Succeeds(t, "already restored") // a job that is started again
-	runOn(t, original, restore+" --prefix a/").Succeeds(t, "from revision 2")
+	runOn(t, original, restore+" --prefix a/").Succeeds(t, "as of revision 2")
 	runOn(t, fresh, "backup verify --from "+dir).Succeeds(t, "--chain 000001-", "--chain 000002-")
 
 	half := &pb.PutPrefixRestoreRequest{Restore: &pb.PrefixRestore{Identity: "of a lost backup"}}

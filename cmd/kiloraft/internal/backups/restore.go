@@ -75,7 +75,8 @@ func restoreCommand(cc *cli.Context) *cobra.Command {
 			"backup.\n\n" +
 			"With --prefix, the command writes the backed-up keys under a prefix into a live cluster as ordinary " +
 			"puts, which lets you undo a deletion. No keys are deleted, and existing keys are changed only if you " +
-			"pass --overwrite.\n\n" +
+			"pass --overwrite. The exit code is 3 if the backup has no key with the prefix at that point, and 1 if " +
+			"keys differ from the backup but all of them were skipped.\n\n" +
 			"Keys that were pinned to a locality stay there. The command sets their pins before it writes them, and " +
 			"fails if the cluster does not have that locality, unless you pass --skip-pins.\n\n" +
 			"If several clusters have backed up to the location, such as an original and a restored one, the command " +

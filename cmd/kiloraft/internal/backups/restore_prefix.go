@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/kiloraft/kiloraft/backup/restore"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
@@ -31,8 +32,36 @@ func (r *restoreRun) restorePrefix(ctx context.Context, config restore.Config) e
 	if err != nil {
 		return r.explainUnfinished(err, result.TargetChanged, result.Command)
 	}
+	if result.Keys == 0 {
+		return cli.NotFoundf("nothing to restore: no key has the prefix %s at %s; check the prefix, and to undo a "+
+			"delete, pass a --time or --revision from before it", quoted(r.prefix.Prefix), pointText(result.Point))
+	}
 	record := prefixRecord{r.record(result.Point, result.Keys, result.Bytes), result.Written, result.Replaced, result.Unchanged, result.Kept, result.LeaseEnded}
-	return r.Print(record, func(w io.Writer) error { return r.writePrefixResult(w, record, result.Point) })
+	err = r.Print(record, func(w io.Writer) error { return r.writePrefixResult(w, record, result.Point) })
+	if err == nil && result.SkippedAll() {
+		return r.explainSkipped(record)
+	}
+	return err
+}
+
+// explainSkipped fails a restore that has skipped every key which differs from the backup.
+func (r *restoreRun) explainSkipped(p prefixRecord) error {
+	var steps []string
+	switch {
+	case p.Kept > 0 && r.prefix.Overwrite:
+		steps = append(steps, "stop the clients that write these keys")
+	case p.Kept > 0:
+		steps = append(steps, "pass --overwrite to replace existing values")
+	}
+	if p.LeaseEnded > 0 {
+		steps = append(steps, "pass --drop-ended-leases to restore keys without their leases")
+	}
+	outcome := "no key was restored, and the cluster still differs"
+	if p.DryRun {
+		outcome = "no key would be restored, although the cluster differs"
+	}
+	return fmt.Errorf("%s from the backup in %s; %s", outcome, words.Plural(p.Kept+p.LeaseEnded, "key"),
+		strings.Join(steps, ", and "))
 }
 
 // explainUnfinished adds the next step to the error of a restore by puts. command continues it.
@@ -71,9 +100,10 @@ func (r *restoreRun) written() []byte {
 }
 
 func (r *restoreRun) writePrefixResult(w io.Writer, p prefixRecord, point restore.Point) error {
-	if p.Keys == 0 {
-		_, err := fmt.Fprintf(w, "no key has the prefix %s at %s\nto undo a delete, "+
-			"pass a --time or --revision from before it\n", quoted(r.prefix.Prefix), pointText(point))
+	if p.Unchanged == p.Keys {
+		_, err := fmt.Fprintf(w, "nothing to restore: the cluster already has the %s with the prefix %s as of %s\n"+
+			"to undo a mistake, pass a --time or --revision from before it\n",
+			words.Plural(p.Keys, "key"), quoted(r.prefix.Prefix), pointText(point))
 		return err
 	}
 	verb, create, overwrite, skip, as := "restored", "created", "overwrote", "skipped", ""
