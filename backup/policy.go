@@ -20,7 +20,8 @@ func (c *chain) readPolicyChanges(ctx context.Context) (repository.Section, erro
 	return c.readPolicy(ctx, c.policy.saved)
 }
 
-// resumePolicy goes on after the last policy of a chain. If that is damaged, all changes that the cluster has are saved.
+// resumePolicy goes on after the last policy of a chain. If that is damaged, it saves all changes that the
+// cluster has.
 func (c *chain) resumePolicy(ctx context.Context, found *repository.Chain) error {
 	last, err := found.LastPolicy(ctx)
 	if err != nil && !isLoss(err) {

@@ -47,8 +47,8 @@
 //     and a restore never guesses between them (heirs_plan.go).
 //  5. Verify reports every damage that would fail the restore of a revision in a Window. It cannot know
 //     of files at the very end of a chain that are lost without a trace: the window then ends earlier.
-//  6. Plan.PolicyAt returns users and roles that the cluster had at the plan's revision. If the files do not tell which,
-//     it fails, unless the choice grants and denies nothing (plan_policy.go).
+//  6. Plan.PolicyAt returns users and roles that the cluster had at the plan's revision. If the files do not tell
+//     which, it fails, unless the choice grants and denies nothing (plan_policy.go).
 //
 // # Changing the format
 //

@@ -136,3 +136,40 @@ func TestADamagedHistoryDoesNotYieldToADrill(t *testing.T) {
 	original.files.Remove(manifest)
 	original.expectChoice("without production's manifest", Goal{}, newCluster, nil)
 }
+
+func TestAChainNamesItsWholeHistory(t *testing.T) {
+	original := newWorld(t, nil)
+	original.fullBackup("a=1")
+	heir := original.restored(heirCluster)
+	for _, w := range []*world{original, heir} {
+		named, revision, monday := w.writer.Chain(), w.revision, *w
+		for range 4 {
+			w.now = w.now.Add(24 * time.Hour)
+			w.newChain()
+			w.fullBackup("a=later")
+		}
+		w.expectChoice("the newest", Goal{History: named}, heirCluster, w)
+		w.expectChoice("a later revision", Goal{History: named, Revision: w.revision}, newCluster, w)
+		w.expectChoice("a later time", Goal{History: named, Time: w.now}, newCluster, w)
+		w.expectChoice("an earlier revision", Goal{History: w.writer.Chain(), Revision: revision}, newCluster, &monday)
+
+		last := *w
+		w.now = w.now.Add(24 * time.Hour)
+		w.newChain()
+		w.fullBackup()
+		shared := Goal{History: last.writer.Chain(), Revision: w.revision}
+		w.expectChoice("a revision of two chains", shared, newCluster, &last)
+
+		mistyped := named[:len(named)-8] + "00000000"
+		_, err := original.survey().PlanFor(t.Context(), Goal{History: mistyped}, newCluster)
+		wantError(t, err, ErrOutsideWindows, "no chain")
+		for _, name := range w.files.Names(string(named)) {
+			w.files.Remove(name)
+		}
+		w.expectChoice("after its expiry", Goal{History: named}, newCluster, w)
+	}
+	for _, unknown := range []ChainID{"monday", "000099-20200301T120000Z-00000000"} {
+		_, err := original.repository.Plan(t.Context(), Goal{History: unknown}, newCluster)
+		wantError(t, err, ErrOutsideWindows, "no chain")
+	}
+}

@@ -313,7 +313,8 @@ func TestSingleBackupsOfOneRevision(t *testing.T) {
 	backUp := func(changes ...string) {
 		w.now = w.now.Add(24 * time.Hour)
 		w.writer, w.position = must(w.repository.NewChain(t.Context(), w.now)), w.revision
-		for _, section := range []Section{w.settings, Policy{Policy: *changed(tenants, changes...)}, Shards{{}}, Leases{}} {
+		policy := Policy{Policy: *changed(tenants, changes...)}
+		for _, section := range []Section{w.settings, policy, Shards{{}}, Leases{}} {
 			w.writeState(section)
 		}
 		w.fullBackup()

@@ -17,8 +17,8 @@ import (
 	"github.com/kiloraft/kiloraft/test/kit/clustertest"
 )
 
-// changeUsersWhileTheBackupIsAway returns a site whose backup has missed the moments around a revision. At that revision
-// authentication was on, and the user app had a role.
+// changeUsersWhileTheBackupIsAway returns a site whose backup has missed the moments around a revision. At that
+// revision authentication was on, and the user app had a role.
 func changeUsersWhileTheBackupIsAway(t *testing.T, cfg clustertest.Config) (*site, repository.Goal) {
 	ctx, source := t.Context(), newSite(t, cfg)
 	running, stop := context.WithCancel(ctx)
@@ -31,7 +31,8 @@ func changeUsersWhileTheBackupIsAway(t *testing.T, cfg clustertest.Config) (*sit
 	stop()
 	must(0, <-stopped)
 	addUser := func(name string) {
-		must(source.auth.UserAdd(ctx, &etcdpb.AuthUserAddRequest{Name: name, Options: &authpb.UserAddOptions{NoPassword: true}}))
+		options := &authpb.UserAddOptions{NoPassword: true}
+		must(source.auth.UserAdd(ctx, &etcdpb.AuthUserAddRequest{Name: name, Options: options}))
 	}
 	must(source.auth.UserAdd(ctx, &etcdpb.AuthUserAddRequest{Name: "root", Password: password}))
 	must(source.auth.UserGrantRole(ctx, &etcdpb.AuthUserGrantRoleRequest{User: "root", Role: "root"}))
@@ -60,7 +61,8 @@ func TestUsersThatChangedWhileTheBackupWasAway(t *testing.T) {
 			must(Everything(t.Context(), target.from(source.files, goal), EverythingOptions{}))
 		}
 		target.expectProtected("after the restore")
-		if p := target.policy(); len(p.Users) != 2 || !p.User("app").HasRole("root") || len(target.scan("secret", 0)) != 1 {
+		p := target.policy()
+		if len(p.Users) != 2 || !p.User("app").HasRole("root") || len(target.scan("secret", 0)) != 1 {
 			t.Errorf("the secret is missing, or the users are %+v", p.Users)
 		}
 	}

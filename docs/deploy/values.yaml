@@ -61,8 +61,8 @@ backup:
 restore:
   enabled: false # Runs a Job that restores from backup.to. The Job fails if the cluster has already been written to.
   time: "" # The point in time to restore, such as 2026-03-01T14:05:00Z. Defaults to the latest revision.
-  # The backup chain to restore. Required if several clusters have backed up to backup.to, as they have after an earlier
-  # restore. The Job then fails without changing anything, and its log lists the chains.
+  # Any backup chain of the cluster whose history is restored. Required if several clusters have backed up to backup.to,
+  # as they have after an earlier restore. The Job then fails without changing anything, and its log lists the chains.
   chain: ""
 
 monitoring:

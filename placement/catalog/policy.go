@@ -18,8 +18,8 @@ type PolicyRecord struct {
 	Confirmed bool
 	// Sequence grows with each write of the record, by 1 except after a recovery. It is 0 in a cluster that has none.
 	Sequence uint64
-	// ChangeUnixNanos is set by a PolicyEdit whose change enters the history, which needs cluster version 16. It is 0 in a
-	// record that was read.
+	// ChangeUnixNanos is set by a PolicyEdit whose change enters the history, which needs cluster version 16. It is 0
+	// in a record that was read.
 	ChangeUnixNanos int64
 
 	history       policyHistory

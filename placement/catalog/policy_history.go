@@ -3,8 +3,8 @@ package catalog
 // The meta shard has no versions, so from cluster version 16 on the policy keeps its own history, for backups.
 //
 // The policy's record has the last changes, so a change and its entry are one write. A writer that finds them too large
-// first copies them into a ring of records: batch n replaces record n mod policyBatches. That depends only on the record
-// that it has read, so all writers of a batch write the same bytes.
+// first copies them into a ring of records: batch n replaces record n mod policyBatches. That depends only on the
+// record that it has read, so all writers of a batch write the same bytes.
 //
 // Each change names the policy's revision before and after it. So a reader notices where the history ends, whether the
 // ring was overwritten, a recovery has come in between, or a change has no entry.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"regexp"
+	"strings"
 	"testing"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
@@ -127,4 +128,27 @@ func TestBackupGoesOnWithTheRestoredCluster(t *testing.T) {
 	if r := <-ended; r.Code != cli.ExitDone {
 		t.Errorf("%+v", r)
 	}
+}
+
+func TestPrintedCommandRestoresLaterBackups(t *testing.T) {
+	t.Parallel()
+	start := func() *clustertest.Cluster { return clustertest.Start(t, clustertest.Config{}) }
+	original, heir, reserve, dir := start(), start(), start(), t.TempDir()
+	backUp, restore := "backup run --once --to "+dir, "restore --from "+dir
+	putKey(t, original, "sunday")
+	runOn(t, original, backUp).Succeeds(t)
+	runOn(t, heir, restore).Succeeds(t)
+	runOn(t, heir, backUp).Succeeds(t)
+	if r := runOn(t, reserve, restore+" --time=-1ms"); !strings.Contains(r.Stderr, "--time -1ms") {
+		t.Errorf("the printed commands lack the relative time: %+v", r)
+	}
+	printed := regexp.MustCompile(`the restored cluster .*\n  kiloraft (.*)`).FindStringSubmatch(
+		runOn(t, reserve, restore).Stderr)[1]
+	putKey(t, heir, "tuesday")
+	runOn(t, heir, backUp).Succeeds(t)
+	runOn(t, reserve, printed+" -o json").HasJSON(t, `{"keys": 2, "already_done": false}`)
+	putKey(t, heir, "wednesday")
+	runOn(t, heir, backUp).Succeeds(t)
+	runOn(t, reserve, printed).Succeeds(t, "already restored") // a job that is started again
+	runOn(t, reserve, printed+" --replace --yes -o json").HasJSON(t, `{"keys": 3, "written": 1}`)
 }
