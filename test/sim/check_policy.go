@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/kiloraft/kiloraft/access/auth"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -43,6 +44,9 @@ func (ck *Checker) checkPolicyRecord(value []byte) {
 	record, err := catalog.DecodePolicyRecord(slices.Clone(value))
 	if ck.check(err); err != nil {
 		return
+	}
+	if record.HasHistory() && ck.versions.active < clusterversion.V16 {
+		ck.Fail("the record of the policy has a history at cluster version %d", ck.versions.active)
 	}
 	before := p.record.Policy
 	for _, u := range record.Policy.Users {
