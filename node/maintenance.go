@@ -12,6 +12,7 @@ import (
 	"github.com/kiloraft/kiloraft/node/join"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/placement/pins"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -40,6 +41,8 @@ type maintenance struct {
 	announced uint64
 	// nodeRecords are those of all nodes, as they were last read; nil: not since the start.
 	nodeRecords atomic.Pointer[[]router.NodeRecord]
+	// pins are those that renewPins has last read.
+	pins atomic.Pointer[pins.Set]
 
 	mu      sync.Mutex
 	stopped bool

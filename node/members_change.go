@@ -9,6 +9,7 @@ import (
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/placement/driver"
+	"github.com/kiloraft/kiloraft/placement/pins"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -97,7 +98,7 @@ func isBeingPromoted(m *catalog.Member) bool {
 }
 
 func (m *Members) beginPromotion(id shard.NodeID, done func(catalog.Roster, error)) {
-	m.survey(done, func(s *survey) {
+	m.surveyWithPins(done, func(s *survey) {
 		setting, accepted := int(m.node.maintenance.settings.replicas.Load()), false
 		m.change(func(r catalog.Roster) (catalog.Roster, error) {
 			limits := placement.Limits{ReplicationFactor: cmp.Or(setting, r.Replicas())}
@@ -175,6 +176,23 @@ type survey struct {
 	drained []shard.NodeID // may be stopped at any moment, so they count as silent after a removal
 	leaders map[shard.ID]*driver.ReplicaReport
 	shards  []shard.Descriptor // of the directory, or newer ones of their leaders
+	// Only isSupplied needs these.
+	localities map[shard.NodeID]shard.Locality // of the live nodes
+	pins       *pins.Set                       // that bind
+}
+
+// surveyWithPins is survey for isSupplied.
+func (m *Members) surveyWithPins(done func(catalog.Roster, error), next func(*survey)) {
+	m.node.readBindingPins(func(set *pins.Set, err error) {
+		if err != nil {
+			done(nil, err)
+			return
+		}
+		m.survey(done, func(s *survey) {
+			s.pins = set
+			next(s)
+		})
+	})
 }
 
 // survey calls next, or else done with an error.
@@ -185,9 +203,9 @@ func (m *Members) survey(done func(catalog.Roster, error), next func(*survey)) {
 				done(nil, err)
 				return
 			}
-			s := &survey{leaders: newestLeaders(reports)}
+			s := &survey{leaders: newestLeaders(reports), localities: map[shard.NodeID]shard.Locality{}}
 			for _, r := range reports {
-				s.live = append(s.live, r.Node)
+				s.live, s.localities[r.Node] = append(s.live, r.Node), r.Locality
 			}
 			for _, row := range rows {
 				d := row.Descriptor
@@ -203,6 +221,9 @@ func (m *Members) survey(done func(catalog.Roster, error), next func(*survey)) {
 
 func (s *survey) isSupplied(id shard.NodeID, limits placement.Limits) bool {
 	return slices.Contains(s.live, id) && !slices.ContainsFunc(s.shards, func(d shard.Descriptor) bool {
+		if placement.BindingPin(s.pins, d.Span, id, s.localities[id]) != nil {
+			return false // the shard will not want its vote
+		}
 		leader := s.leaders[d.ID]
 		return leader == nil ||
 			!limits.IsSupplied(&placement.Shard{Descriptor: d, Commit: leader.Commit, Progress: leader.Progress}, id)

@@ -61,6 +61,9 @@ type driverCluster Node
 // Quiet implements driver.Cluster.
 func (c *driverCluster) Quiet() bool { return c.host.Quiet() }
 
+// PinsBind implements driver.Cluster.
+func (c *driverCluster) PinsBind() bool { return (*Node)(c).pinsBind() }
+
 // RecordsVersion implements driver.Cluster.
 func (c *driverCluster) RecordsVersion() uint64 { return (*Node)(c).metaVersion() }
 

@@ -56,7 +56,7 @@ func (n *Node) replicaGauges() []Gauge {
 	for _, r := range n.store.Replicas() {
 		if state, initialized := r.State(); initialized {
 			status := r.Group().Status()
-			h.add(&state.Descriptor, &status, wanted)
+			h.add(&state.Descriptor, &status, tolerance.factorOf(&state.Descriptor))
 			tolerance.addReplica(&state.Descriptor, &status)
 		}
 	}
@@ -69,5 +69,8 @@ func (n *Node) replicaGauges() []Gauge {
 				"needs no snapshot. The target is placement.replicas or the number of nodes, whichever is lower, " +
 				"but at least 3." + leaderlessHelp,
 			float64(h.underReplicated + tolerance.underReplicated)},
+		{"pins_unmet",
+			"Number of pins whose shards are not all on reachable nodes of the pin, or not led where it says. Only " +
+				"the meta shard's leader reports them.", float64(n.unmetPins())},
 	}, tolerance.gauges()...)
 }

@@ -176,7 +176,8 @@ func (n *Node) SlowRequests() (threshold time.Duration, set bool) {
 	return time.Duration(v.Value), v.Set
 }
 
-// listSettings also renews the node's copies of the cutoffs and of the backup's record, which change with the meta shard as settings do.
+// listSettings also renews the node's copies of the cutoffs, of the backup's record and of the pins, which change with
+// the meta shard as settings do.
 func (n *Node) listSettings(done func([]catalog.SettingValue, error)) {
 	n.cutoffs.Poll(func(_ replica.Cutoffs, err error) {
 		if err != nil {
@@ -188,6 +189,7 @@ func (n *Node) listSettings(done func([]catalog.SettingValue, error)) {
 		if err == nil {
 			n.followBackup(backup)
 			n.limits.follow(backup.Limited)
+			n.renewPins()
 		}
 		done(values, err)
 	})

@@ -11,13 +11,23 @@ import (
 // no replica here.
 
 // ChangeMembership proposes m. done receives the descriptor after the change, or the reason
-// of the refusal.
+// of the refusal. It is the only way in which a shard gets a replica on another node.
 func (n *Node) ChangeMembership(m shard.MembershipChange, done func(shard.Descriptor, error)) {
 	r, err := n.leadingReplica(m.Shard)
 	if err != nil {
 		done(shard.Descriptor{}, err)
 		return
 	}
+	n.checkPins(r, &m, func(err error) {
+		if err != nil {
+			done(shard.Descriptor{}, err)
+			return
+		}
+		n.proposeMembership(r, m, done)
+	})
+}
+
+func (n *Node) proposeMembership(r *replica.Replica, m shard.MembershipChange, done func(shard.Descriptor, error)) {
 	n.beforeHandOver(m.Shard, func() { // a leader hands over if the change removes it
 		r.ChangeMembership(m, func(err error) {
 			if err != nil {

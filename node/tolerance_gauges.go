@@ -4,7 +4,9 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/exposure"
+	"github.com/kiloraft/kiloraft/placement/pins"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -17,6 +19,8 @@ type tolerance struct {
 	factor      int
 	self        shard.NodeID
 	unreachable []shard.NodeID
+	pins        *pins.Set
+	pinFactors  []int // the replication factor of each pin's shards
 
 	nodes                           int // that may fail
 	needZone, needRegion, avoidable int // shards
@@ -35,8 +39,22 @@ func (n *Node) newTolerance(factor int) *tolerance {
 		}
 	}
 	t.tiers = exposure.NewTiers(nodes)
+	t.pins = n.maintenance.pins.Load()
+	for _, pin := range t.pins.All() {
+		outside := func(n exposure.Node) bool { return !placement.InLocality(n.Locality, pin.Locality) }
+		inside := len(slices.DeleteFunc(slices.Clone(nodes), outside))
+		t.pinFactors = append(t.pinFactors, placement.PinnedFactor(pin, factor, inside))
+	}
 	t.nodes = spareVoters(min(factor, len(nodes)-len(t.unreachable)), factor) // the node may have no replicas
 	return t
+}
+
+// factorOf returns the number of voters that a shard should have.
+func (t *tolerance) factorOf(d *shard.Descriptor) int {
+	if index, inside := t.pins.Locate(d.Span); index != pins.None && len(inside) == 0 {
+		return t.pinFactors[index]
+	}
+	return t.factor
 }
 
 func (t *tolerance) isUnreachable(id shard.NodeID) bool { return slices.Contains(t.unreachable, id) }
@@ -61,7 +79,7 @@ func (t *tolerance) addReplica(d *shard.Descriptor, s *raftgroup.Status) {
 	t.nodes = min(t.nodes, spareVoters(len(live), len(voters)))
 	if len(live) > 0 && live[0] == t.self {
 		t.add(d, live)
-		if len(live) < t.factor {
+		if len(live) < t.factorOf(d) {
 			t.underReplicated++
 		}
 	}
@@ -80,7 +98,7 @@ func (t *tolerance) add(d *shard.Descriptor, live []shard.NodeID) {
 	if t.tiers[len(t.tiers)-1].Needed(live, len(voters)) != "" {
 		t.needZone++
 	}
-	if t.tiers.Avoidable(voters, t.factor) != "" {
+	if t.tiers.Avoidable(voters, t.factor) != "" && !t.pins.AcceptsLowerTolerance(d.Span) {
 		t.avoidable++
 	}
 }
@@ -98,6 +116,7 @@ func (t *tolerance) gauges() []Gauge {
 				"first tier of --locality. Always 0 without localities." + leaderlessHelp, float64(t.needRegion)},
 		{"shards_badly_spread",
 			"Number of shards led by this node whose quorum depends on a single zone or region, although the " +
-				"reachable nodes allow a better layout." + leaderlessHelp, float64(t.avoidable)},
+				"reachable nodes allow a better layout. Excludes prefixes pinned with --accept-lower-tolerance." +
+				leaderlessHelp, float64(t.avoidable)},
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/kiloraft/kiloraft/node/internal/storetest"
 	"github.com/kiloraft/kiloraft/node/peers"
 	"github.com/kiloraft/kiloraft/placement/exposure"
+	"github.com/kiloraft/kiloraft/placement/pins"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/router/routertest"
 	"github.com/kiloraft/kiloraft/shard"
@@ -39,6 +40,26 @@ func TestToleranceGauges(t *testing.T) {
 			if g.Value != c.want[i] {
 				t.Errorf("%+v: %s is %v", c, g.Name, g.Value)
 			}
+		}
+	}
+}
+
+func TestAnAcceptedToleranceRaisesNoAlert(t *testing.T) {
+	var nodes []exposure.Node
+	for i, locality := range []shard.Locality{"r=eu", "r=eu", "r=eu", "r=us", "r=asia"} {
+		nodes = append(nodes, exposure.Node{ID: shard.NodeID(i + 1), Locality: locality, Usable: true})
+	}
+	for accepts, want := range map[bool]int{false: 1, true: 0} {
+		pin := &pins.Pin{Prefix: "eu/", Locality: "r=eu", AcceptLowerTolerance: accepts}
+		d := shard.Descriptor{Span: pin.Span()}
+		for _, n := range nodes[:3] {
+			d.Replicas = append(d.Replicas, shard.Replica{Node: n.ID, Role: shard.Voter})
+		}
+		counts := tolerance{tiers: exposure.NewTiers(nodes), factor: 3}
+		counts.pins, _ = pins.NewSet(pin)
+		if counts.add(&d, exposure.Voters(&d)); counts.avoidable != want || counts.needRegion != 1 {
+			t.Errorf("%s: %d shards are badly spread, %d need a region",
+				pin.Command(), counts.avoidable, counts.needRegion)
 		}
 	}
 }

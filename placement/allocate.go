@@ -18,7 +18,7 @@ import (
 // usableLearners returns the learners that are to become voters, at most need.missing. Among equally distant ones it
 // prefers those that have caught up. A learner that another change has left behind may be in the wrong locality.
 func (p *Plan) usableLearners(s *Shard, need *voterNeed) (usable []shard.Replica) {
-	learners := p.candidateLearners(&s.Descriptor)
+	learners := p.candidateLearners(s)
 	for len(learners) > 0 && len(usable) < need.missing {
 		chosen := append(need.staying(&s.Descriptor), usable...)
 		best, bestDistance := 0, math.MinInt
@@ -39,9 +39,9 @@ func (p *Plan) usableLearners(s *Shard, need *voterNeed) (usable []shard.Replica
 }
 
 // candidateLearners returns the learners whose nodes may be given votes.
-func (p *Plan) candidateLearners(d *shard.Descriptor) (learners []shard.Replica) {
-	for _, r := range d.Replicas {
-		if r.Role == shard.Learner && p.isCandidate(r.Node) {
+func (p *Plan) candidateLearners(s *Shard) (learners []shard.Replica) {
+	for _, r := range s.Descriptor.Replicas {
+		if r.Role == shard.Learner && p.mayVoteIn(s, r.Node) {
 			learners = append(learners, r)
 		}
 	}
@@ -50,6 +50,9 @@ func (p *Plan) candidateLearners(d *shard.Descriptor) (learners []shard.Replica)
 
 // mayTake reports whether a node may get a new replica of the shard, now or when it is less busy.
 func (p *Plan) mayTake(n *nodeStats, s *Shard) bool {
+	if p.isExcluded(s, n) {
+		return false
+	}
 	_, member := s.Descriptor.ReplicaOn(n.id)
 	return !member && n.isCandidate() && !p.isFull(n, s.replicaCost())
 }

@@ -7,10 +7,10 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// A pin may cost diversity, but not survival. The line between the two is a cap for each tier: the most voters that one
-// of its areas has when a shard is spread as well as the cluster allows. With three voters in three zones that is one.
-// With five it is two, and in five zones one, because the shard then survives the loss of two. A tier has no cap if
-// some area needs a majority in any case, as one of two regions does.
+// A new pin may cost diversity, but not survival, unless the operator accepts that. The line between the two is a cap
+// for each tier: the most voters that one of its areas has when a shard is spread as well as the cluster allows. With
+// three voters in three zones that is one. With five it is two, and in five zones one, because the shard then survives
+// the loss of two. A tier has no cap if some area needs a majority in any case, as one of two regions does.
 
 const noCap = math.MaxInt
 
@@ -23,21 +23,24 @@ func (p *Plan) areaCaps(voters int) []int {
 		p.caps = append(p.caps, nil)
 	}
 	if p.caps[voters] == nil {
-		p.caps[voters] = p.capsOn(p.all, voters)
+		p.caps[voters] = make([]int, len(p.localities.areas))
+		for tier := range p.caps[voters] {
+			// A node without the tier may be anywhere, so it is no further zone or region.
+			p.caps[voters][tier] = p.capOn(slices.DeleteFunc(slices.Clone(p.all), func(n *nodeStats) bool {
+				return !n.mayHost() || len(p.localities.names[n.locality].Tiers()) <= tier
+			}), tier, voters)
+		}
 	}
 	return p.caps[voters]
 }
 
-// capsOn is areaCaps for a cluster that has only some of the nodes.
-func (p *Plan) capsOn(nodes []*nodeStats, voters int) []int {
-	caps := slices.Repeat([]int{noCap}, len(p.localities.areas))
-	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n *nodeStats) bool { return !n.mayHost() })
-	for tier, areas := range p.localities.areas {
-		for most := minority(voters); most > 0 && placeable(nodes, areas, most) >= voters; most-- {
-			caps[tier] = most
-		}
+// capOn returns the cap of a tier for a cluster that has only some hosts.
+func (p *Plan) capOn(hosts []*nodeStats, tier, voters int) int {
+	least := noCap
+	for most := minority(voters); most > 0 && placeable(hosts, p.localities.areas[tier], most) >= voters; most-- {
+		least = most
 	}
-	return caps
+	return least
 }
 
 // crowding weighs the tiers in which the area of a node has reached its cap with others, without the replica on the
@@ -60,15 +63,14 @@ func (p *Plan) crowding(n *nodeStats, others []shard.Replica, except shard.NodeI
 	return sum
 }
 
-// isCrowded reports whether some area has more of a shard's replicas than its cap.
-func (p *Plan) isCrowded(d *shard.Descriptor) bool {
-	if !p.hasLocalities() {
-		return false
-	}
-	for i, r := range d.Replicas[min(1, len(d.Replicas)):] {
-		if n := p.node(r.Node); n != nil && p.crowding(n, d.Replicas[:i+1], 0, len(d.Replicas)) > 0 {
-			return true
+// fitsAllCaps reports whether some nodes can hold a number of voters within the caps of all tiers at once. Areas are
+// nested, so the order in which the nodes are tried does not matter.
+func (p *Plan) fitsAllCaps(nodes []*nodeStats, voters int) bool {
+	var chosen []shard.Replica
+	for _, n := range nodes {
+		if n.mayHost() && len(chosen) < voters && p.crowding(n, chosen, 0, voters) == 0 {
+			chosen = append(chosen, shard.Replica{Node: n.id})
 		}
 	}
-	return false
+	return len(chosen) == voters
 }

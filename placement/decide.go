@@ -82,8 +82,8 @@ func (h *healthyShards) add(p *Plan, s *Shard) {
 			h.unevenReplicas = append(h.unevenReplicas, s)
 		}
 	}
-	mayGain := pin != nil && (!fixed || p.isCrowded(&s.Descriptor))
-	if (leader != nil && leader.id != s.Leader) || (mayGain && p.bestGain(s) > 0) {
+	mayTransfer := leader != nil && (leader.id != s.Leader || (pin.leaders > 1 && pin.unevenLeaders))
+	if mayTransfer || (pin != nil && !fixed && p.bestGain(s) > 0) {
 		h.offPin = append(h.offPin, s)
 	}
 }
@@ -156,6 +156,9 @@ func (p *Plan) next(s *Shard, need *voterNeed) (Step, bool) {
 	}
 	if s.Relocation != nil {
 		return p.relocate(s)
+	}
+	if st, ok := p.removeExcludedLearner(s); ok {
+		return st, true
 	}
 	if s.Pair == nil && p.isStuck(s) {
 		if st, ok := p.split(s); ok {

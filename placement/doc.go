@@ -78,10 +78,12 @@
 //
 // # Pins
 //
-// View.Pins keep prefixes on chosen nodes. A pin changes only which nodes the rules above prefer (pin.go). It weighs
-// more than diversity, the home and balance, and less than the number of voters, the survival of zones (crowding.go),
-// disk space and drains. So the rules are safe with any pin. Plan.PinRefusal tells an operator at once that one could
-// not be met, and Plan.PinStatuses why one is not (explain_pins.go).
+// View.Pins keep prefixes on chosen nodes. A pin changes which nodes the rules above prefer (pin.go). It weighs more
+// than diversity, the home and balance, and less than disk space and drains. No rule moves a replica off a healthy pin.
+// A pin by nodes weighs less than the number of voters, and draws no replica at the cost of a zone (crowding.go) unless
+// the operator has accepted that. A pin by locality binds: its shards wait rather than use a node outside
+// (pin_binding.go). Plan.PinRefusal tells an operator at once that a pin could not be met, and Plan.PinStatuses why one
+// is not (explain_pins.go).
 //
 // # Where leaders are
 //
@@ -113,6 +115,7 @@
 //     or it is outvoted and no other node can take a replica.
 //   - Leadership leaves before its voter is demoted.
 //   - A shard has one step at a time.
+//   - With View.PinsBind, no learner is added or promoted outside the locality to which one of its keys is pinned.
 //   - A voter that is not replaced is not demoted, unless the shard has more than its replication
 //     factor, or an operator asked for it. The voters that stay have a live majority.
 //   - Voters beyond the replication factor stay, unless Limits.Exact is set. Then they go one at a time,

@@ -41,9 +41,10 @@ func (p *Plan) demoteSilent(s *Shard, need *voterNeed) (Step, bool) {
 }
 
 // hasSurplus reports whether a shard has voters to remove. Without Limits.Exact these are only the meta shard's fourth
-// and fifth, which placement has added itself.
+// and fifth, which placement has added itself, and those for which a pinned locality has no nodes.
 func (p *Plan) hasSurplus(need *voterNeed) bool {
-	return need.kept > need.wanted && (p.limits.Exact || (need.reduced && need.kept == MetaReplicationFactor))
+	return need.kept > need.wanted && (p.limits.Exact || need.wanted < p.limits.ReplicationFactor ||
+		(need.reduced && need.kept == MetaReplicationFactor))
 }
 
 // surplusAtOnce returns how many surplus voters one change demotes. Five voters in three zones survive the loss of any,
@@ -99,7 +100,7 @@ func (p *Plan) compareUse(s *Shard, all []shard.Replica, a, b *nodeStats) int {
 		return 0
 	}
 	keeps := func(n *nodeStats) float64 { return float64(n.replicaCost-n.demotedCost) / n.weight }
-	return cmp.Or(cmp.Compare(p.fit(s, a, all), p.fit(s, b, all)),
+	return cmp.Or(cmp.Compare(p.attachment(s, a), p.attachment(s, b)), cmp.Compare(p.fit(s, a, all), p.fit(s, b, all)),
 		cmp.Compare(leads(a), leads(b)), cmp.Compare(keeps(b), keeps(a)))
 }
 
@@ -107,6 +108,9 @@ func (p *Plan) explainSurplus(s *Shard, need *voterNeed) string {
 	reason, doing := "setting placement.replicas", "removing one at a time"
 	if need.reduced {
 		reason = reducedReason
+	}
+	if need.wanted < p.limits.ReplicationFactor {
+		reason = "its pinned locality has no more nodes"
 	}
 	if p.surplusAtOnce(need) > 1 {
 		doing = "removing two at a time"

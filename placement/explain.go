@@ -1,6 +1,7 @@
 package placement
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -48,7 +49,7 @@ func (p *Plan) Explain(s *Shard) string {
 	for _, r := range d.Replicas {
 		if r.Role == shard.Learner {
 			text := fmt.Sprintf("the learner on node %d is not needed", r.Node)
-			if p.paused && !p.mustReplace(r.Node) {
+			if p.paused && !p.mustReplace(r.Node) && !p.Excludes(s, r.Node) {
 				return text + ", but stays while placement is paused"
 			}
 			return text + " and will be removed"
@@ -101,7 +102,7 @@ func (p *Plan) explainNeed(s *Shard, need *voterNeed) string {
 		return p.explainSurplus(s, need)
 	}
 	if need.none() {
-		return p.explainMissing(d, need)
+		return p.explainMissing(s, need)
 	}
 	var lags []string
 	for _, r := range d.Replicas {
@@ -127,6 +128,9 @@ func (p *Plan) explainNeed(s *Shard, need *voterNeed) string {
 	case p.lacksDiskSpace(s, need) && slices.ContainsFunc(p.nodes, func(n nodeStats) bool { return p.mayTake(&n, s) }):
 		return text + fmt.Sprintf(": only nodes nearer to its other voters are left, and their disks would be over "+
 			"%d %% full; start a node in the lost locality, or raise the setting placement.low_space", p.stopgapSpace())
+	case p.lacksDiskSpace(s, need) && p.candidatesFor(s) < p.candidates:
+		return text + ": no other node in its pinned locality has enough disk space (setting placement.full_space); " +
+			"free some, or start another node there"
 	case p.lacksDiskSpace(s, need):
 		return text + ": no other serving node has enough disk space (setting placement.full_space); free some, or start another node"
 	case need.missing > len(p.usableLearners(s, need)) && p.allocateTarget(s, need, true) == nil:
@@ -140,9 +144,9 @@ func (p *Plan) explainNeed(s *Shard, need *voterNeed) string {
 }
 
 // explainMissing returns why a shard with too few live voters gets no others now, or "".
-func (p *Plan) explainMissing(d *shard.Descriptor, need *voterNeed) string {
+func (p *Plan) explainMissing(s *Shard, need *voterNeed) string {
 	var replaced, silent []shard.Replica
-	for _, r := range d.Replicas {
+	for _, r := range s.Descriptor.Replicas {
 		switch {
 		case !isVoter(r):
 		case p.mustReplace(r.Node):
@@ -151,7 +155,7 @@ func (p *Plan) explainMissing(d *shard.Descriptor, need *voterNeed) string {
 			silent = append(silent, r)
 		}
 	}
-	const startNode = "no other node can take a replica; start another node"
+	startNode := cmp.Or(p.whyNoNodeInside(s), "no other node can take a replica; start another node")
 	switch {
 	case len(replaced) > 0:
 		return "cannot replace " + itsVoters(replaced) + ": " + startNode

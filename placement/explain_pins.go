@@ -70,19 +70,25 @@ func (p *Plan) pinFor(s *Shard) *pins.Pin { return p.pins.All()[s.place.index] }
 
 // meetsPin reports whether a pinned shard is where its pin says, and is to stay there.
 func (p *Plan) meetsPin(s *Shard) bool {
-	leader := p.pinFor(s).Leader
-	return (leader == 0 || leader == s.Leader) && s.Relocation == nil && p.isOnPin(s)
+	adding := s.InFlight != nil && s.InFlight.Kind == AddLearner
+	return p.isLedAsPinned(s) && s.Relocation == nil && !adding && p.isOnPin(s)
 }
 
-// isOnPin reports whether all replicas of a pinned shard are voters on its pin's nodes, and none of these is lost.
+func (p *Plan) isLedAsPinned(s *Shard) bool {
+	pin := p.pinFor(s)
+	return (pin.Leader == 0 && pin.LeaderLocality == "") || p.pinOf(s).leads(p.node(s.Leader))
+}
+
+// isOnPin reports whether all replicas of a pinned shard are voters on live nodes of its pin. A pin that binds must
+// also leave it enough of them.
 func (p *Plan) isOnPin(s *Shard) bool {
 	pin := p.pinOf(s)
 	for _, r := range s.Descriptor.Replicas {
-		if n := p.node(r.Node); n == nil || pin.pulls[n.index] == 0 || r.Role != shard.Voter || n.dead {
+		if n := p.node(r.Node); n == nil || pin.pulls[n.index] == 0 || r.Role != shard.Voter || !n.live {
 			return false
 		}
 	}
-	return true
+	return pin.excluded == nil || len(s.Descriptor.Replicas) >= p.VotersWanted(s, p.candidates)
 }
 
 // pinObstacle returns what keeps a shard from meeting its pin, or "" if that only takes time.
@@ -96,8 +102,8 @@ func (p *Plan) pinObstacle(s *Shard) string {
 	case pin == nil: // it is about to be split
 		return ""
 	}
-	if leader := p.pinFor(s).Leader; leader != 0 && leader != s.Leader {
-		if why := p.whyNotPinnedLeader(s, leader); why != "" {
+	if !p.isLedAsPinned(s) {
+		if why := p.whyNotLedAsPinned(s); why != "" {
 			return why
 		}
 	}
@@ -112,6 +118,9 @@ func (p *Plan) pinObstacle(s *Shard) string {
 	if voterCount(d) != len(d.Replicas) {
 		return ""
 	}
+	if need := p.voterNeed(s); p.hasSurplus(&need) || (need.missing > 0 && !p.lacksDiskSpace(s, &need)) {
+		return ""
+	}
 	var absent string
 	for _, n := range pin.nodes {
 		if _, member := d.ReplicaOn(n.id); member {
@@ -124,7 +133,14 @@ func (p *Plan) pinObstacle(s *Shard) string {
 		}
 		absent = cmp.Or(absent, why)
 	}
-	return cmp.Or(absent, p.pinRefusal(p.pinFor(s), voterCount(d)), "a move there would make a shard survive less")
+	for _, n := range p.nodesOf(d.Replicas) {
+		if absent == "" && p.isExcluded(s, n) && p.localities.names[n.locality] == "" {
+			return fmt.Sprintf("node %d has a replica and no locality; restart it with --locality, or start another "+
+				"node in the pinned one", n.id)
+		}
+	}
+	wanted := max(voterCount(d), p.VotersWanted(s, p.candidates))
+	return cmp.Or(absent, p.pinRefusal(p.pinFor(s), wanted), "a move there would make a shard survive less")
 }
 
 // whyNoPull returns why a pinned node gets no replica of a shard now, or "".
@@ -143,12 +159,32 @@ func (p *Plan) whyNoPull(s *Shard, n *nodeStats) string {
 	return ""
 }
 
-// whyNotPinnedLeader returns why the leader of a pin cannot lead one of its shards, or "".
-func (p *Plan) whyNotPinnedLeader(s *Shard, id shard.NodeID) string {
-	n := p.pinOf(s).leader
-	if n == nil {
-		return fmt.Sprintf("its leader, node %d, is not among its nodes in the cluster", id)
+// whyNotLedAsPinned returns why none of the nodes that a pin wants to lead can lead one of its shards, or "".
+func (p *Plan) whyNotLedAsPinned(s *Shard) (first string) {
+	pin := p.pinOf(s)
+	for _, n := range pin.nodes {
+		if !pin.leads(n) {
+			continue
+		}
+		why := p.whyNotPinnedLeader(s, n)
+		if why == "" {
+			return ""
+		}
+		first = cmp.Or(first, why)
 	}
+	if id := p.pinFor(s).Leader; id != 0 {
+		return cmp.Or(first, fmt.Sprintf("its leader, node %d, is not among its nodes in the cluster", id))
+	}
+	return cmp.Or(first, noLeaderInside(p.pinFor(s)))
+}
+
+func noLeaderInside(pin *pins.Pin) string {
+	return fmt.Sprintf("none of its serving nodes has the locality %s of its leaders", pin.LeaderLocality)
+}
+
+// whyNotPinnedLeader returns why a node that a pin wants to lead cannot lead one of its shards, or "".
+func (p *Plan) whyNotPinnedLeader(s *Shard, n *nodeStats) string {
+	id := n.id
 	_, member := s.Descriptor.ReplicaOn(id)
 	switch {
 	case n.live && n.state == shard.Draining:
@@ -174,7 +210,7 @@ func (p *Plan) PinRefusal(pin *pins.Pin) string {
 			hosts++
 		}
 	}
-	return p.pinRefusal(pin, min(p.limits.ReplicationFactor, hosts))
+	return p.pinRefusal(pin, min(p.newPinStats(pin).factor, hosts))
 }
 
 func (p *Plan) pinRefusal(pin *pins.Pin, voters int) string {
@@ -192,19 +228,33 @@ func (p *Plan) pinRefusal(pin *pins.Pin, voters int) string {
 	switch {
 	case len(hosts) == 0:
 		return fmt.Sprintf("no serving node has the locality %s", pin.Locality)
-	case pin.Leader != 0 && stats.leader == nil:
+	case pin.Leader != 0 && stats.leaders == 0:
 		return fmt.Sprintf("its leader, node %d, does not have the locality %s", pin.Leader, pin.Locality)
+	case pin.LeaderLocality != "" && !slices.ContainsFunc(hosts, stats.leads):
+		return noLeaderInside(pin)
 	case len(hosts) < voters:
-		return fmt.Sprintf("its shards have %d replicas, each on a node of its own, and the pin has only %s",
+		why := fmt.Sprintf("its shards have %d replicas, each on a node of its own, and the pin has only %s",
 			voters, words.PlainPlural(len(hosts), "node"))
-	}
-	for tier, most := range p.capsOn(hosts, voters) {
-		if allowed := p.areaCaps(voters)[tier]; most > allowed {
-			return p.crowdedText(hosts, tier, allowed, voters)
+		if pin.Locality != "" && !pin.AcceptLowerTolerance && len(hosts) >= ReplicationFactor {
+			why += acceptText
 		}
+		return why
+	case pin.AcceptLowerTolerance:
+		return ""
+	}
+	for tier, allowed := range p.areaCaps(voters) {
+		if p.capOn(hosts, tier, voters) > allowed {
+			return p.crowdedText(hosts, tier, allowed, voters) + acceptText
+		}
+	}
+	if !p.fitsAllCaps(hosts, voters) && p.fitsAllCaps(p.all, voters) {
+		return "its shards would survive fewer outages: its nodes cannot spread them over the regions and the zones " +
+			"at once, as the cluster's other nodes can" + acceptText
 	}
 	return ""
 }
+
+const acceptText = "; to allow that, pin it with --accept-lower-tolerance"
 
 // crowdedText names the area in which some hosts would exceed the cap of a tier.
 func (p *Plan) crowdedText(hosts []*nodeStats, tier, allowed, voters int) string {

@@ -17,7 +17,7 @@ func (p *Plan) supplyLearnerNode(s *Shard, need *voterNeed) (Step, bool) {
 		if !n.learner || !n.live || n.state != shard.Serving || n.learners >= p.limits.LearnersMax {
 			continue
 		}
-		if _, has := s.Descriptor.ReplicaOn(n.id); !has && !p.isFull(n, s.replicaCost()) {
+		if _, has := s.Descriptor.ReplicaOn(n.id); !has && !p.isFull(n, s.replicaCost()) && !p.isExcluded(s, n) {
 			return p.addLearner(s, n.id), true
 		}
 	}

@@ -1,6 +1,7 @@
 package placement
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -190,10 +191,11 @@ func (p *Plan) MergeRefusal(pair *Pair) string {
 	}
 	for _, r := range pair.Relocations() {
 		n := p.node(r.Target)
-		if _, begun := pair.Mover.Descriptor.ReplicaOn(r.Target); n == nil || begun {
+		excluded := p.whyExcluded(pair.Mover, n)
+		if _, begun := pair.Mover.Descriptor.ReplicaOn(r.Target); n == nil || (begun && excluded == "") {
 			continue
 		}
-		why := p.refusal(n.id)
+		why := cmp.Or(excluded, p.refusal(n.id))
 		if why == "" && p.isFull(n, pair.Mover.replicaCost()) {
 			why = fmt.Sprintf("node %d has only %s", n.id, FreeSpaceText(n.capacity, n.available))
 		}

@@ -8,38 +8,50 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// A pin keeps the shards of a prefix on chosen nodes (package pins). It has no say in how many voters a shard has, or
-// when one is replaced. It only changes how well a node fits a shard, which all rules ask when they choose among nodes.
-// Without a pin the fit is the node's distance from the other voters. With one it has three parts, and each outweighs
+// A pin keeps the shards of a prefix on chosen nodes (package pins). It changes how well a node fits a shard, which all
+// rules ask when they choose among nodes. A pin by locality also excludes nodes (pin_binding.go).
+//
+// Without a pin the fit is the node's distance from the other voters. With one it has four parts, and each outweighs
 // those after it:
 //
-//  1. crowding: the node's zone or region already has as many voters as it may for the shard to survive its loss;
-//  2. pull: the pin includes the node, and its disk has space. The pin's leader pulls more than the others;
-//  3. the distance.
+//  1. precedence: the node pulls, and the pin has a locality or accepts a lower tolerance;
+//  2. crowding: the node's zone or region already has as many voters as it may for the shard to survive its loss;
+//  3. pull: the pin includes the node, and its disk has space. One node that is to lead pulls more than the others;
+//  4. the distance.
 //
-// So a pin that is no longer safe is followed as far as it is, and a repair takes another node if no pinned one is
-// available. No automatic move lowers the fit, and followPins begins those that raise it. As with diversity, any layout
-// but the best can be improved by moving a single replica, so these moves end there.
+// So a pin without precedence draws replicas as far as that is safe, and a repair takes another node if no pinned one
+// is available. No automatic move lowers the fit, and followPins begins those that raise it. As with diversity, any
+// layout but the best can be improved by moving a single replica, so these moves end there. With or without
+// precedence, no automatic move takes a replica from a node that pulls to one that does not.
 //
 // A pinned node stops pulling when its disk is halfway from low to full, which lets rebalancing relieve it. It pulls a
 // replica back only if that leaves it well below low (fitsStopgap).
 const (
-	pullWeight     = 1 << 28 // exceeds any sum of distances
-	nodePull       = 2
-	leaderPull     = 3
-	crowdingWeight = (leaderPull + 1) * pullWeight
+	pullWeight       = 1 << 28 // exceeds any sum of distances
+	nodePull         = 2
+	leaderPull       = 3
+	crowdingWeight   = (leaderPull + 1) * pullWeight
+	precedenceWeight = 1 << 56 // exceeds any crowding
+	// forbiddenGain is the moveGain of a move that a pin does not allow.
+	forbiddenGain = -2 * precedenceWeight
 
 	// releasePressure is the Limits.StorePressure from which a node no longer pulls.
 	releasePressure = 0.5
 )
 
-// pinStats is what a plan knows of a pin's nodes. Pins with the same locality and leader share it.
+// pinStats is what a plan knows of a pin's nodes. Pins by locality that differ only in their prefix share it.
 type pinStats struct {
-	nodes  []*nodeStats // that the view has, in any state
-	leader *nodeStats   // nil: any, or it is not among nodes
-	pulls  []uint8      // by index of node
+	nodes      []*nodeStats // that the view has, in any state
+	leaders    int          // how many of them are to lead; 0: any, or none of those is among nodes
+	pulls      []uint8      // by index of node
+	precedence bool
+	factor     int // PinnedFactor
+	// excluded is by index of node; nil: the pin does not bind.
+	excluded           []bool
+	excludedCandidates int
 	// Whether balancing could find a transfer or a move among nodes, when the plan was made.
 	unevenLeaders, unevenReplicas bool
+	compared                      bool // these two are set
 	// gains caches bestGain.
 	gains map[layoutKey]int
 }
@@ -55,27 +67,32 @@ type pinPlace struct {
 	inside  [][]byte
 }
 
-func (p *Plan) setPins(set *pins.Set) {
+func (p *Plan) setPins(set *pins.Set, bind bool) {
 	if p.pins = set; set == nil {
 		return
 	}
+	p.pinsBind = bind
 	for i := range p.nodes {
 		n := &p.nodes[i]
 		n.filling = p.limits.StorePressure(n.capacity, n.available, n.storeBytes) >= releasePressure
 	}
 	type place struct {
-		locality shard.Locality
-		leader   shard.NodeID
+		locality, leaderLocality shard.Locality
+		leader                   shard.NodeID
+		accepts                  bool
 	}
 	shared := map[place]*pinStats{}
 	for _, pin := range set.All() {
-		stats := shared[place{pin.Locality, pin.Leader}]
+		key := place{pin.Locality, pin.LeaderLocality, pin.Leader, pin.AcceptLowerTolerance}
+		stats := shared[key]
 		if stats == nil {
 			stats = p.newPinStats(pin)
-			p.compareNodes(stats)
+			if bind {
+				p.bind(stats, pin)
+			}
 		}
 		if pin.Locality != "" {
-			shared[place{pin.Locality, pin.Leader}] = stats
+			shared[key] = stats
 		}
 		p.pinStats = append(p.pinStats, stats)
 	}
@@ -83,9 +100,10 @@ func (p *Plan) setPins(set *pins.Set) {
 
 // compareNodes finds out whether a pin's nodes are uneven.
 func (p *Plan) compareNodes(pin *pinStats) {
-	if len(pin.nodes) == 0 {
+	if len(pin.nodes) == 0 || pin.compared {
 		return
 	}
+	pin.compared = true
 	busiest := slices.MaxFunc(pin.nodes, func(a, b *nodeStats) int { return cmp.Compare(a.leaderCost, b.leaderCost) })
 	fullest := slices.MaxFunc(pin.nodes, func(a, b *nodeStats) int { return cmp.Compare(a.score(), b.score()) })
 	for _, n := range pin.nodes {
@@ -97,11 +115,17 @@ func (p *Plan) compareNodes(pin *pinStats) {
 }
 
 func (p *Plan) newPinStats(pin *pins.Pin) *pinStats {
-	stats := &pinStats{pulls: make([]uint8, len(p.nodes))}
+	stats := &pinStats{pulls: make([]uint8, len(p.nodes)), precedence: pin.Locality != "" || pin.AcceptLowerTolerance}
+	members := 0 // a dead node counts, so that a failure lowers no replication factor
 	add := func(n *nodeStats) {
 		stats.nodes, stats.pulls[n.index] = append(stats.nodes, n), nodePull
-		if n.id == pin.Leader {
-			stats.leader, stats.pulls[n.index] = n, leaderPull
+		if n.id == pin.Leader ||
+			(pin.LeaderLocality != "" && InLocality(p.localities.names[n.locality], pin.LeaderLocality)) {
+			stats.leaders++
+			stats.pulls[n.index] = leaderPull
+		}
+		if n.state < shard.Decommissioning && !n.learner {
+			members++
 		}
 	}
 	for _, id := range pin.Nodes {
@@ -119,6 +143,7 @@ func (p *Plan) newPinStats(pin *pins.Pin) *pinStats {
 			}
 		}
 	}
+	stats.factor = PinnedFactor(pin, p.limits.ReplicationFactor, members)
 	return stats
 }
 
@@ -190,32 +215,75 @@ func (p *Plan) heldReplicas(s *Shard) (held int) {
 	return held
 }
 
+// leads reports whether the pin wants its leaders on a node.
+func (pin *pinStats) leads(n *nodeStats) bool {
+	return pin != nil && n != nil && pin.pulls[n.index] == leaderPull
+}
+
+// pullBeside returns what is left of a node's pull beside others, without the replica on the node except. A shard needs
+// only one voter where it is to be led. If all nodes there pulled more, they would draw its voters into one zone.
+func (p *Plan) pullBeside(pin *pinStats, pull int, others []shard.Replica, except shard.NodeID) int {
+	mayLead := func(r shard.Replica) bool { return r.Node != except && pin.holds(p.node(r.Node)) == leaderPull }
+	if pull == leaderPull && slices.ContainsFunc(others, mayLead) {
+		return nodePull
+	}
+	return pull
+}
+
+// weigh returns the parts of the fit that follow from a pull.
+func (pin *pinStats) weigh(pull int) int {
+	if pull > 0 && pin.precedence {
+		return precedenceWeight + pullWeight*pull
+	}
+	return pullWeight * pull
+}
+
 // fit returns how well a node suits a voter of a shard beside others. A replica on the node itself does not count.
 func (p *Plan) fit(s *Shard, n *nodeStats, others []shard.Replica) int {
-	distance := p.distanceFrom(n, others, n.id)
-	if p.pinOf(s) == nil {
+	distance, pin := p.distanceFrom(n, others, n.id), p.pinOf(s)
+	if pin == nil {
 		return distance
 	}
-	return distance + pullWeight*p.pull(s, n) - crowdingWeight*p.crowding(n, others, n.id, p.limits.ReplicationFactor)
+	return distance + pin.weigh(p.pullBeside(pin, p.pull(s, n), others, n.id)) -
+		crowdingWeight*p.crowding(n, others, n.id, pin.factor)
+}
+
+// attachment ranks the nodes of a shard's voters for a removal, before any other criterion. One that a pin excludes is
+// the lowest, and one that it holds the highest.
+func (p *Plan) attachment(s *Shard, n *nodeStats) int {
+	if p.isExcluded(s, n) {
+		return -1
+	}
+	return min(p.pinOf(s).holds(n), 1)
 }
 
 // moveGain returns by how much a move raises the fit of a shard's replicas. It is negative if the fit falls.
 func (p *Plan) moveGain(s *Shard, source, target *nodeStats) int {
-	if p.pinOf(s) == nil {
+	switch {
+	case p.isExcluded(s, target):
+		return forbiddenGain
+	case p.pinOf(s) == nil:
 		return p.diversityGain(&s.Descriptor, source, target)
 	}
-	return p.spreadGain(&s.Descriptor, source, target) + pullWeight*(p.pull(s, target)-p.pull(s, source))
+	return p.pinnedGain(s, source, target, p.pull(s, target))
 }
 
-// spreadGain is moveGain for a pinned shard, without the pull.
-func (p *Plan) spreadGain(d *shard.Descriptor, source, target *nodeStats) int {
-	crowding := func(n *nodeStats) int { return p.crowding(n, d.Replicas, source.id, len(d.Replicas)) }
-	return p.diversityGain(d, source, target) + crowdingWeight*(crowding(source)-crowding(target))
+// pinnedGain is moveGain for a pinned shard, and a target that has a given pull and is not excluded.
+func (p *Plan) pinnedGain(s *Shard, source, target *nodeStats, pull int) int {
+	d, pin := &s.Descriptor, p.pinOf(s)
+	if pin.holds(source) > 0 && pull == 0 {
+		return forbiddenGain
+	}
+	fit := func(n *nodeStats, pull int) int {
+		return pin.weigh(p.pullBeside(pin, pull, d.Replicas, source.id)) -
+			crowdingWeight*p.crowding(n, d.Replicas, source.id, len(d.Replicas))
+	}
+	return p.diversityGain(d, source, target) + fit(target, pull) - fit(source, pin.holds(source))
 }
 
 // moveTargets returns the nodes to which a replica might move without lowering the fit.
 func (p *Plan) moveTargets(s *Shard) []*nodeStats {
-	if pin := p.pinOf(s); pin != nil && p.heldReplicas(s) == len(s.Descriptor.Replicas) && !p.isCrowded(&s.Descriptor) {
+	if pin := p.pinOf(s); pin != nil && p.heldReplicas(s) == len(s.Descriptor.Replicas) {
 		return pin.nodes
 	}
 	return p.all
@@ -230,7 +298,7 @@ func (p *Plan) followPins(pinned []*Shard, decided map[shard.ID]bool) (steps []S
 		}
 		gain, least, reason := p.bestGain(s), 0, diversityReason
 		if gain > pullWeight/2 {
-			least, reason = pullWeight/2, "to follow its pin as far as that is safe"
+			least, reason = pullWeight/2, "to follow its pin"
 		}
 		if gain == 0 || (least == 0 && !p.rebalance) || decided[s.Descriptor.ID] || !p.isMovable(s) {
 			continue
@@ -266,12 +334,11 @@ func (p *Plan) bestGain(s *Shard) (gain int) {
 	}
 	gain = 0
 	for _, target := range p.moveTargets(s) {
-		if _, member := d.ReplicaOn(target.id); member || !target.isCandidate() {
+		if _, member := d.ReplicaOn(target.id); member || !p.mayVoteIn(s, target.id) {
 			continue
 		}
 		for _, r := range d.Replicas {
-			source := p.node(r.Node)
-			gain = max(gain, p.spreadGain(d, source, target)+pullWeight*(pin.holds(target)-pin.holds(source)))
+			gain = max(gain, p.pinnedGain(s, p.node(r.Node), target, pin.holds(target)))
 		}
 	}
 	if len(d.Replicas) <= len(key) {
@@ -283,17 +350,23 @@ func (p *Plan) bestGain(s *Shard) (gain int) {
 	return gain
 }
 
-// pinnedLeader returns the node that is to lead a shard, or nil. The rules that optimize leave such a shard's leader
-// alone. A node that drains or is slow is none, so a pin never holds a leader there.
-func (p *Plan) pinnedLeader(s *Shard) *nodeStats {
+// mayLeadPin reports whether a node is to lead a pin's shards now. A node that drains or is slow is not, so a pin never
+// holds a leader there.
+func (pin *pinStats) mayLeadPin(n *nodeStats) bool { return pin.leads(n) && n.isCandidate() && !n.slow }
+
+// pinnedLeader returns a node that is to lead a shard, or nil. If the pin allows several, that is the present leader or
+// else the first. The rules that optimize leave such a shard's leader alone.
+func (p *Plan) pinnedLeader(s *Shard) (leader *nodeStats) {
 	pin := p.pinOf(s)
-	if pin == nil || pin.leader == nil || !pin.leader.isCandidate() || pin.leader.slow {
+	if pin == nil || pin.leaders == 0 {
 		return nil
 	}
-	if r, member := s.Descriptor.ReplicaOn(pin.leader.id); !member || r.Role != shard.Voter {
-		return nil
+	for _, r := range s.Descriptor.Replicas {
+		if n := p.node(r.Node); r.Role == shard.Voter && pin.mayLeadPin(n) && (leader == nil || n.id == s.Leader) {
+			leader = n
+		}
 	}
-	return pin.leader
+	return leader
 }
 
 // HasPinnedLeader reports whether a pin decides which of a shard's voters leads it.
@@ -314,9 +387,12 @@ func (p *Plan) leadersToPins(pinned []*Shard, decided map[shard.ID]bool) (steps 
 	return steps
 }
 
+// leaderToPin decides a transfer to a node that the pin wants to lead, or from one such node to another with less load.
 func (p *Plan) leaderToPin(s *Shard) (Step, bool) {
+	pin, source := p.pinOf(s), p.node(s.Leader)
 	target, _ := p.transferTarget(s, nil)
-	if target == nil || target != p.pinnedLeader(s) || target.indexing || p.postponesTransfer(p.node(s.Leader), target) {
+	if !pin.mayLeadPin(target) || target.indexing || p.postponesTransfer(source, target) ||
+		(pin.mayLeadPin(source) && !p.isTransferWorthwhile(source, target, s.leaderCost())) {
 		return Step{}, false
 	}
 	return p.transferLeader(s, nil)

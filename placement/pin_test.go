@@ -13,7 +13,7 @@ import (
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
-// withPin adds a pin in the words of a transcript: a prefix, nodes or a locality, and perhaps a leader.
+// withPin adds a pin in the words of a transcript: a prefix, nodes or a locality, and perhaps a leader and "accept".
 func withPin(t *testing.T, set *pins.Set, words ...string) *pins.Set {
 	t.Helper()
 	pin := &pins.Pin{Prefix: words[0]}
@@ -24,8 +24,15 @@ func withPin(t *testing.T, set *pins.Set, words ...string) *pins.Set {
 			pin.Nodes = append(pin.Nodes, shard.NodeID(number(t, id)))
 		}
 	}
-	if len(words) > 2 {
-		pin.Leader = shard.NodeID(number(t, words[2]))
+	for _, word := range words[2:] {
+		switch {
+		case word == "accept":
+			pin.AcceptLowerTolerance = true
+		case strings.Contains(word, "="):
+			pin.LeaderLocality = shard.Locality(word)
+		default:
+			pin.Leader = shard.NodeID(number(t, word))
+		}
 	}
 	set, err := set.With(pin)
 	if err != nil {
@@ -89,11 +96,16 @@ func randomPin(r *rand.Rand, w *largeCluster, prefix string) *pins.Pin {
 	if tiers := w.nodes[pin.Nodes[0]-1].Locality.Tiers(); len(tiers) > 0 && r.IntN(3) == 0 {
 		pin.Nodes, pin.Locality = nil, shard.Locality(tiers[r.IntN(len(tiers))])
 	}
+	if tiers := w.nodes[r.IntN(len(w.nodes))].Locality.Tiers(); len(tiers) > 0 && pin.Leader == 0 && r.IntN(2) == 0 {
+		pin.LeaderLocality = shard.Locality(tiers[r.IntN(len(tiers))])
+	}
+	pin.AcceptLowerTolerance = r.IntN(4) == 0
 	return pin
 }
 
-// Any pins, also those that would be refused, in any cluster: placement comes to rest, no step lets a shard survive
-// less, and a pin that would be accepted is met. One that is not met has an obstacle.
+// Any pins, also those that would be refused, in any cluster: placement comes to rest, and a pin that would be accepted
+// is met. One that is not met has an obstacle. No step lets a shard survive less, except for a pin that accepts that,
+// or one by locality that would be refused.
 func TestPinsAreMetAsFarAsIsSafe(t *testing.T) {
 	met, unmet := 0, 0
 	for seed := range uint64(300) {
@@ -114,13 +126,19 @@ func TestPinsAreMetAsFarAsIsSafe(t *testing.T) {
 		for _, prefix := range []string{groupPrefix(0), groupPrefix(1), groupPrefix(4)} {
 			w.pin(t, randomPin(r, w, prefix))
 		}
-		before := w.exposedTiers()
+		before, lowering := w.exposedTiers(), map[*pins.Pin]bool{}
+		for _, pin := range w.pins.All() {
+			refused := NewPlan(w.view(), w.limits).PinRefusal(pin) != ""
+			lowering[pin] = pin.AcceptLowerTolerance || (pin.Locality != "" && refused)
+		}
 		for rounds := 0; w.round(t) > 0; rounds++ {
 			if rounds > 1000 {
 				t.Fatalf("seed %d: placement does not come to rest", seed)
 			}
 			for i, exposed := range w.exposedTiers() {
-				if d := &w.shards[i].Descriptor; exposed&^before[i] != 0 || voterCount(d) < w.limits.ReplicationFactor {
+				d := &w.shards[i].Descriptor
+				lessSafe := exposed&^before[i] != 0 || voterCount(d) < w.limits.ReplicationFactor
+				if (lessSafe && !lowering[w.pins.Of(d.Span)]) || voterCount(d) < ReplicationFactor {
 					t.Fatalf("seed %d: shard %d has become less safe: %v", seed, d.ID, d.Replicas)
 				}
 			}
@@ -128,10 +146,11 @@ func TestPinsAreMetAsFarAsIsSafe(t *testing.T) {
 		p := NewPlan(w.view(), w.limits)
 		for _, s := range p.PinStatuses(w.shards) {
 			accepted := p.PinRefusal(s.Pin) == ""
-			if accepted != (s.Unmet == 0) || (s.Unmet == 0) != (s.Obstacle == "") || s.Shards != 4 {
+			asExpected := accepted == (s.Unmet == 0) || (!accepted && lowering[s.Pin])
+			if !asExpected || (s.Unmet == 0) != (s.Obstacle == "") || s.Shards != 4 {
 				t.Fatalf("seed %d: %s: %+v; refusal: %q", seed, s.Pin.Where(), s, p.PinRefusal(s.Pin))
 			}
-			if accepted {
+			if s.Unmet == 0 {
 				met++
 			} else {
 				unmet++
@@ -211,6 +230,44 @@ func TestShardsMergeWithinAPinOnly(t *testing.T) {
 		v.Shards[i+1].Descriptor.Mergeable = true
 		if got := p.WhyNotMerged(NewPair(v.Shards[i], v.Shards[i+1]), false); got != want {
 			t.Errorf("shards %d and %d: got %q, want %q", i+2, i+3, got, want)
+		}
+	}
+}
+
+func TestNoMergeOrScatterLeavesAPinnedLocality(t *testing.T) {
+	v := parseView(t, `nodes 1:at=r=eu 2:at=r=eu 3:at=r=eu 4:at=r=us 5:at=r=asia
+		bind
+		pin b r=eu
+		pin d 1,2,3
+		shard 2 leader=1 start=b end=bb bytes=9 1@1 2@2 3@4
+		shard 3 leader=1 start=bb end=c 1@1 2@2 3@3
+		shard 4 leader=1 start=d end=e 1@1 2@2 3@3`)
+	pair := NewPair(v.Shards[0], v.Shards[1])
+	pair.Requested = true
+	const want = `shard 3 has to move to node 4 first, but prefix "b" is pinned to locality r=eu, and node 4 is in r=us`
+	if got := NewPlan(v, Limits{}).MergeRefusal(pair); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	targets := NewPlan(v, Limits{}).Scatter(v.Shards, rand.IntN)
+	if len(targets) != 3 || slices.ContainsFunc(targets, func(t ScatterTarget) bool { return slices.Max(t.Nodes) > 3 }) {
+		t.Errorf("%+v", targets)
+	}
+}
+
+func TestLeadersBalanceWithinTheirLocality(t *testing.T) {
+	w := newLargeCluster(6, 6, 60, nil)
+	w.group(60)
+	for i := range w.nodes {
+		w.nodes[i].Locality = shard.Locality(fmt.Sprintf("region=%d,zone=%d", i/3, i%3))
+	}
+	w.pin(t, &pins.Pin{Prefix: groupPrefix(0), Nodes: []shard.NodeID{1, 2, 3}, LeaderLocality: "region=0"})
+	for _, s := range w.shards {
+		s.Leader = slices.Min(exposure.Voters(&s.Descriptor))
+	}
+	w.settle(t)
+	for _, n := range NewPlan(w.view(), w.limits).nodes[:3] {
+		if n.leaders < 17 {
+			t.Errorf("node %d has %d leaders", n.id, n.leaders)
 		}
 	}
 }

@@ -214,7 +214,9 @@ func (b *rebalancer) listsOn(healthy []*Shard, node *nodeStats) []shardList {
 		}
 		for _, r := range s.Descriptor.Replicas {
 			// The leader's replica cannot move without a transfer.
-			if n := p.node(r.Node); n != nil && (r.Node != s.Leader || !p.postpones(n)) && pin.holds(n) != leaderPull {
+			n := p.node(r.Node)
+			onlyLeader := pin.holds(n) == leaderPull && pin.leaders == 1
+			if n != nil && (r.Node != s.Leader || !p.postpones(n)) && !onlyLeader {
 				b.add(s, pin, n)
 			}
 		}

@@ -59,7 +59,7 @@ func (w *largeCluster) catchUp() {
 }
 
 func (w *largeCluster) view() View {
-	return View{Nodes: w.nodes, Shards: w.shards, Rebalance: true, Pins: w.pins}
+	return View{Nodes: w.nodes, Shards: w.shards, Rebalance: true, Pins: w.pins, PinsBind: true}
 }
 
 // round carries out the steps of one decision and returns their number.

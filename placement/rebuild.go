@@ -46,7 +46,7 @@ func (p *Plan) rebuild(s *Shard, member shard.Replica) (Step, bool) {
 	if len(p.usableLearners(s, &replacement)) > 0 || p.allocateTarget(s, &replacement, false) != nil {
 		return p.upReplicate(s, &replacement)
 	}
-	if !p.isCandidate(member.Node) || p.isFull(p.node(member.Node), 0) {
+	if !p.mayVoteIn(s, member.Node) || p.isFull(p.node(member.Node), 0) {
 		return Step{}, false // the vote would not come back
 	}
 	return p.changeVoters(s, nil, replacement.demoted)

@@ -54,6 +54,9 @@ func (p *Plan) CheckRelocation(s *Shard) (RelocationState, string) {
 	if why := p.refusal(r.Target); why != "" {
 		return RelocationImpossible, why
 	}
+	if why := p.whyExcluded(s, p.node(r.Target)); why != "" {
+		return RelocationImpossible, why
+	}
 	if n := p.node(r.Target); !hasTarget && p.isFull(n, s.replicaCost()) {
 		return RelocationImpossible, fmt.Sprintf("node %d has only %s", r.Target, FreeSpaceText(n.capacity, n.available))
 	}

@@ -39,8 +39,11 @@ func replicationFactor(id shard.ID, factor, nodes int) int {
 	return factor
 }
 
-// replicationFactor also considers localities. reduced says that they have lowered the factor.
+// replicationFactor also considers pins and localities. reduced says that localities have lowered the factor.
 func (p *Plan) replicationFactor(s *Shard, nodes int) (factor int, reduced bool) {
+	if pin := p.pinOf(s); pin != nil {
+		return pin.factor, false
+	}
 	factor = replicationFactor(s.Descriptor.ID, p.limits.ReplicationFactor, nodes)
 	if factor > p.limits.ReplicationFactor && p.fewerSurviveMore(s) {
 		return p.limits.ReplicationFactor, true

@@ -97,14 +97,14 @@ func (p *Plan) scatterShard(s *Shard, random func(n int) int) (nodes []shard.Nod
 		chosen = append(chosen, shard.Replica{Node: n.id})
 		p.addReplicas(n.id, s.replicaCost(), 1)
 	}
-	leader := 0
+	leader, pin := 0, p.pinOf(s)
 	for i, r := range chosen {
-		if n, o := p.node(r.Node), p.node(chosen[leader].Node); !n.slow && o.slow || n.slow == o.slow && n.leaderCost < o.leaderCost {
-			leader = i
+		n, o := p.node(r.Node), p.node(chosen[leader].Node)
+		better := !n.slow && o.slow || n.slow == o.slow && n.leaderCost < o.leaderCost
+		if pin.mayLeadPin(n) != pin.mayLeadPin(o) {
+			better = pin.mayLeadPin(n)
 		}
-	}
-	if pin := p.pinOf(s); pin != nil && pin.leader != nil && !pin.leader.slow {
-		if i := slices.IndexFunc(chosen, func(r shard.Replica) bool { return r.Node == pin.leader.id }); i >= 0 {
+		if better {
 			leader = i
 		}
 	}
@@ -118,13 +118,16 @@ func (p *Plan) scatterShard(s *Shard, random func(n int) int) (nodes []shard.Nod
 
 // scatterNode returns the best candidate for another voter of a shard besides those chosen, or
 // nil. Among equal ones it takes the first from index start on. A node that has a replica of the
-// shard already has space for it.
+// shard already has space for it. A pin keeps as many replicas as it holds now.
 func (p *Plan) scatterNode(s *Shard, chosen []shard.Replica, start int) (best *nodeStats) {
-	bestDistance := 0
+	bestDistance, needsPull := 0, len(chosen) < p.heldReplicas(s)
 	for i := range p.nodes {
 		n := &p.nodes[(start+i)%len(p.nodes)]
 		_, member := s.Descriptor.ReplicaOn(n.id)
 		if !n.isCandidate() || !member && p.isFull(n, s.replicaCost()) || slices.ContainsFunc(chosen, func(r shard.Replica) bool { return r.Node == n.id }) {
+			continue
+		}
+		if (needsPull && p.pull(s, n) == 0) || (!member && p.isExcluded(s, n)) {
 			continue
 		}
 		distance := p.fit(s, n, chosen)

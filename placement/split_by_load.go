@@ -68,7 +68,7 @@ func (p *Plan) loadSplit(s *Shard) (child *Relocation, whyNot string) {
 	case !cpu.Bottleneck() && cpu.IdlestWorker <= targetWorkerMax:
 		return nil, ""
 	}
-	if p.pinnedLeader(s) != nil {
+	if p.pinnedLeader(s) != nil && p.pinOf(s).leaders == 1 {
 		return nil, "it would not help, because its pin keeps the leaders of both halves on one node"
 	}
 	if child = p.childTarget(s, share*cpu.Used/2); child == nil {
@@ -112,6 +112,9 @@ func (p *Plan) childTarget(s *Shard, load float64) *Relocation {
 			more /= 2
 		}
 		if n.id == s.Leader || !n.mayLead() || cpu.Count == 0 || cpu.Idle < max(targetIdleMin*cpu.Count, more) {
+			continue
+		}
+		if p.pinnedLeader(s) != nil && !p.pinOf(s).leads(n) {
 			continue
 		}
 		var relocation *Relocation

@@ -61,7 +61,7 @@ func (p *Plan) nodesOf(replicas []shard.Replica) (nodes []*nodeStats) {
 func (p *Plan) spareNodes(s *Shard, selected func(*nodeStats) bool) (nodes []*nodeStats) {
 	for i := range p.nodes {
 		n := &p.nodes[i]
-		if !selected(n) {
+		if !selected(n) || p.isExcluded(s, n) {
 			continue
 		}
 		r, member := s.Descriptor.ReplicaOn(n.id)
@@ -123,12 +123,13 @@ func (p *Plan) keepSurvival(s *Shard, need *voterNeed) {
 	if !fewer || tier == noTier || total != need.wanted || len(stay) != need.kept {
 		return
 	}
-	// Two voters in a zone are a minority of five, and a majority of three. Then one of them is replaced, too.
+	// Two voters in a zone are a minority of five, and a majority of three. Then one of them is replaced, too,
+	// unless a pin holds it.
 	counts := map[int]int{}
 	for _, n := range p.nodesOf(stay) {
 		area := p.localities.areas[tier][n.locality]
 		counts[area]++
-		if counts[area] > minority(total) {
+		if counts[area] > minority(total) && p.pinOf(s).holds(n) == 0 {
 			r, _ := s.Descriptor.ReplicaOn(n.id)
 			need.demoted = append(need.demoted, r)
 			need.kept--

@@ -38,20 +38,18 @@ func (p *Plan) transferLeader(s *Shard, excluded []shard.Replica) (Step, bool) {
 }
 
 // transferTarget returns the voter that should lead instead of the leader: of those that have
-// caught up and are not excluded, the pinned leader, or else the one on the candidate with the best rank. target is nil
-// if there is none.
+// caught up and are not excluded, the one on the candidate with the best rank. Those that a pin wants to lead go
+// first. target is nil if there is none.
 func (p *Plan) transferTarget(s *Shard, excluded []shard.Replica) (target *nodeStats, replica shard.ReplicaID) {
-	pinned := p.pinnedLeader(s)
+	pin, pinned := p.pinOf(s), false
 	for _, r := range s.Descriptor.Replicas {
 		n := p.node(r.Node)
 		if r.Role != shard.Voter || n == nil || !n.isCandidate() || n.id == s.Leader || !s.caughtUp(r.ID) || slices.Contains(excluded, r) {
 			continue
 		}
-		if n == pinned && !n.indexing {
-			return n, r.ID
-		}
-		if target == nil || n.rank().Better(target.rank()) {
-			target, replica = n, r.ID
+		wanted := pin.mayLeadPin(n) && !n.indexing
+		if target == nil || (wanted && !pinned) || (wanted == pinned && n.rank().Better(target.rank())) {
+			target, replica, pinned = n, r.ID, wanted
 		}
 	}
 	return target, replica

@@ -38,12 +38,12 @@ func (p *Plan) voterNeed(s *Shard) voterNeed {
 	d := &s.Descriptor
 	var n voterNeed
 	var replaced []shard.Replica
-	free := p.candidates // without a voter of the shard
+	free := p.candidatesFor(s) // without a voter of the shard
 	for _, r := range d.Replicas {
 		if !isVoter(r) {
 			continue
 		}
-		if p.isCandidate(r.Node) {
+		if p.mayVoteIn(s, r.Node) {
 			free--
 		}
 		if p.mustReplace(r.Node) {
@@ -78,7 +78,7 @@ func (p *Plan) keepOdd(s *Shard, n *voterNeed) {
 	var least *shard.Replica
 	kept := slices.DeleteFunc(p.keptReplicas(d), func(r shard.Replica) bool { return !isVoter(r) })
 	for i := range kept {
-		if r := &kept[i]; least == nil || p.lessUseful(kept, r, least) {
+		if r := &kept[i]; least == nil || p.lessUseful(s, kept, r, least) {
 			least = r
 		}
 	}
@@ -90,14 +90,17 @@ func (p *Plan) keepOdd(s *Shard, n *voterNeed) {
 }
 
 // lessUseful reports whether the shard can spare voter r rather than other: r's node is not a
-// candidate, or adds less diversity, or else r is the newer replica.
-func (p *Plan) lessUseful(kept []shard.Replica, r, other *shard.Replica) bool {
+// candidate, or has less attachment to a pin, or adds less diversity, or else r is the newer replica.
+func (p *Plan) lessUseful(s *Shard, kept []shard.Replica, r, other *shard.Replica) bool {
 	a, b := p.node(r.Node), p.node(other.Node)
 	if a == nil || b == nil {
 		return a == nil
 	}
 	if a.isCandidate() != b.isCandidate() {
 		return !a.isCandidate()
+	}
+	if x, y := p.attachment(s, a), p.attachment(s, b); x != y {
+		return x < y
 	}
 	if x, y := p.distanceFrom(a, kept, a.id), p.distanceFrom(b, kept, b.id); x != y {
 		return x < y
@@ -173,7 +176,7 @@ func (p *Plan) upReplicate(s *Shard, need *voterNeed) (Step, bool) {
 	}
 	// Limits.LearnersMax applies to the first learner only. If it applied to the second as well,
 	// shards that wait for their second learner could fill each other's nodes forever.
-	target := p.allocateTarget(s, need, len(p.candidateLearners(&s.Descriptor)) == 0)
+	target := p.allocateTarget(s, need, len(p.candidateLearners(s)) == 0)
 	if target == nil {
 		return Step{}, false
 	}

@@ -1,13 +1,16 @@
 package server_test
 
 import (
+	"bytes"
 	"fmt"
 	"strings"
 	"testing"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/placement/pins"
+	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/kit/clustertest"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
@@ -74,4 +77,39 @@ func TestAPinDoesNotKeepAMemberFromLeaving(t *testing.T) {
 	a.expectList("a b", 2)
 	a.expectKey()
 	expectStatus("not met")
+}
+
+// With more members, the other shards get more voters. A pinned locality does not, and must not hold up the promotion.
+func TestALearnerOutsideAPinnedLocalityIsPromoted(t *testing.T) {
+	cputest.Long(t)
+	nodes := newEtcdNodes(t, 4, 3)
+	a, d, ctx := nodes[0], nodes[3], t.Context()
+	for _, n := range nodes[:3] {
+		n.cfg.Locality = "region=eu"
+	}
+	d.cfg.Locality = "region=us"
+	startEtcdNodes(nodes[:3]...)
+	a.put()
+	clustertest.Eventually(t, "the node accepts the pin and the setting", func() error {
+		admin := pb.NewAdminClient(a.conn)
+		pin := &pb.Pin{Prefix: []byte("k"), Locality: "region=eu"}
+		if _, err := admin.SetPin(ctx, &pb.SetPinRequest{Pin: pin}); err != nil {
+			return err
+		}
+		_, err := admin.SetSetting(ctx, &pb.SetSettingRequest{Name: catalog.PlacementReplicas, Value: "5"})
+		return err
+	})
+	added := mustServe(a.add(d, true))
+	startEtcdNodes(d)
+	clustertest.Eventually(t, "the learner is promoted", func() error {
+		_, err := a.promote(added.Member.ID)
+		return err
+	})
+	a.expectKey()
+	for _, sh := range mustServe(pb.NewClusterClient(a.conn).ListShards(ctx, &pb.ListShardsRequest{})).Shards {
+		pinned := bytes.Equal(sh.Descriptor_.Start, shard.UserKey([]byte("k")))
+		if replicas := sh.Descriptor_.Replicas; pinned != (len(replicas) == 3) {
+			t.Errorf("the shard from %q has %v", sh.Descriptor_.Start, replicas)
+		}
+	}
 }

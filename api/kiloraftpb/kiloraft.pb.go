@@ -1390,7 +1390,7 @@ type StatusResponse struct {
 	// Like under_replicated, but unreachable nodes count towards the target. This is the count that operators are shown.
 	// It is 0 if the node is too old to tell, and otherwise at least under_replicated.
 	ShardsLackingVoters uint64          `protobuf:"varint,33,opt,name=shards_lacking_voters,json=shardsLackingVoters,proto3" json:"shards_lacking_voters,omitempty"`
-	PinTolerances       []*PinTolerance `protobuf:"bytes,40,rep,name=pin_tolerances,json=pinTolerances,proto3" json:"pin_tolerances,omitempty"` // of the pins whose shards survive less than may_fail, which omits them
+	PinTolerances       []*PinTolerance `protobuf:"bytes,40,rep,name=pin_tolerances,json=pinTolerances,proto3" json:"pin_tolerances,omitempty"` // of the pins whose shards survive less than others, or may do so
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
 }

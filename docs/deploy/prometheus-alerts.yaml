@@ -68,6 +68,15 @@ groups:
           summary: "{{ $value }} shards in {{ $labels.job }} depend on a single zone or region, although a safer layout is possible."
           runbook: docs/operating/alerts.md#kiloraftshardsarebadlyspread
 
+      - alert: KiloraftPinIsNotMet
+        # Only the meta shard's leader reports the pins, and a new one takes a moment to do so.
+        expr: max by (job) (max_over_time(kiloraft_pins_unmet[2m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} pins in {{ $labels.job }} are not met."
+          runbook: docs/operating/alerts.md#kiloraftpinisnotmet
+
       - alert: KiloraftElectionsAreFrequent
         expr: increase(kiloraft_elections_total[15m]) / (kiloraft_shards > 0) > 3 and etcd_server_has_leader == 1
         for: 15m

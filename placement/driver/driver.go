@@ -375,6 +375,7 @@ func (d *Driver) view(now time.Duration) placement.View {
 		NearOracle:           d.leaderPolicy() != placement.LeadersAny,
 		Gather:               d.gatherer.Active(),
 		Pins:                 d.pins,
+		PinsBind:             d.cluster.PinsBind(),
 	}
 	d.shards.linkNeighbours()
 	d.countMergeableTime(&v.Merging, now)

@@ -13,5 +13,6 @@ func TestPlantedBugs(t *testing.T) {
 	plantedtest.AllFail(t, []plantedtest.Case{
 		{Bug: planted.DirectoryNotCleaned, Test: TestLateDirectoryRecord},
 		{Bug: planted.AbsorbedBySpan, Test: TestLateDirectoryRecord},
+		{Bug: planted.PinRepairedOutside, Test: TestPinsBind},
 	})
 }

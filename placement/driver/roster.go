@@ -91,7 +91,7 @@ func (d *Driver) advanceRoster() {
 }
 
 // hasListedVoters reports whether every shard has the voters that the list would promise with one more member: all of
-// the listed ones, or as many as its replication factor.
+// the listed ones that no pin excludes, or as many as its replication factor.
 func (d *Driver) hasListedVoters(added shard.NodeID) bool {
 	listed := []shard.NodeID{added}
 	for _, m := range d.roster.members {
@@ -101,18 +101,18 @@ func (d *Driver) hasListedVoters(added shard.NodeID) bool {
 	}
 	limits := d.effectiveLimits()
 	for _, s := range d.shards.sorted {
-		voters, listedVoters := 0, 0
+		voters, lacking := 0, slices.DeleteFunc(slices.Clone(listed), func(id shard.NodeID) bool {
+			return d.plan.Excludes(&s.Shard, id)
+		})
 		for _, r := range s.Descriptor.Replicas {
 			if m := d.roster.members.Find(r.Node); r.Role != shard.Voter || m == nil || m.Leaving {
 				continue
 			}
 			voters++
-			if slices.Contains(listed, r.Node) {
-				listedVoters++
-			}
+			lacking = slices.DeleteFunc(lacking, func(id shard.NodeID) bool { return id == r.Node })
 		}
 		factor := max(limits.ReplicationFactor, d.plan.VotersWanted(&s.Shard, len(listed)))
-		if s.Descriptor.IsJoint() || (listedVoters < len(listed) && voters < factor) {
+		if s.Descriptor.IsJoint() || (len(lacking) > 0 && voters < factor) {
 			return false
 		}
 	}

@@ -66,6 +66,11 @@ func (d *Driver) Summary() *Summary { return d.summary.Load() }
 func (d *Driver) publishSummary(shards []*placement.Shard, now time.Duration) {
 	summary := &Summary{Term: d.leadership.term, Tuning: d.tuning, InitialShards: d.initial.wanted, GatheredOn: d.gatheredOn}
 	summary.Pins = d.plan.PinStatuses(shards)
+	for i := range summary.Pins {
+		if pin := &summary.Pins[i]; pin.Shards == 0 { // each prefix has one, but all of its nodes may be down
+			pin.Shards, pin.Unmet, pin.Obstacle = 1, 1, "no reachable node has its shards"
+		}
+	}
 	if d.plan.HasHome() {
 		summary.Home = d.home.stored.Nodes
 	}

@@ -191,7 +191,7 @@ func (w *zonedCluster) stop(n shard.NodeID) {
 				lost++
 			}
 		}
-		return s.d.IsJoint() || 2*lost >= len(votersOf(s))
+		return s.d.IsJoint() || (lost > 0 && 2*lost >= len(votersOf(s)))
 	}
 	w.until(time.Minute, "no request in flight", func() bool { return w.inFlight == 0 })
 	if len(w.members(w.isUp)) > w.factor() && !slices.ContainsFunc(w.shards, needs) {

@@ -134,6 +134,20 @@ func (s *Set) Locate(span shard.Span) (index int, inside [][]byte) {
 	return index, s.boundaries[next:max(next, s.boundariesBelow(span.End))]
 }
 
+// Of returns the pin of all keys of a span, or nil.
+func (s *Set) Of(span shard.Span) *Pin {
+	if index, inside := s.Locate(span); index != None && len(inside) == 0 {
+		return s.all[index]
+	}
+	return nil
+}
+
+// AcceptsLowerTolerance reports whether the pin of all keys of a span has AcceptLowerTolerance.
+func (s *Set) AcceptsLowerTolerance(span shard.Span) bool {
+	pin := s.Of(span)
+	return pin != nil && pin.AcceptLowerTolerance
+}
+
 // Parts calls visit for each part of a span that has one pin, with that pin's index in All.
 func (s *Set) Parts(span shard.Span, visit func(index int, part shard.Span)) {
 	for {

@@ -10,6 +10,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/exposure"
+	"github.com/kiloraft/kiloraft/placement/pins"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -24,7 +25,8 @@ func checkLostLocalities(s *clusterState) (found []Finding) {
 	return found
 }
 
-// checkSpread finds the zones and regions that hold a shard's majority although they need not.
+// checkSpread finds the zones and regions that hold a shard's majority although they need not, unless the
+// operator has accepted that for a pin.
 func checkSpread(s *clusterState) (found []Finding) {
 	var nodes []exposure.Node
 	for _, n := range s.now.GetNodeInfos() {
@@ -34,10 +36,17 @@ func checkSpread(s *clusterState) (found []Finding) {
 	}
 	tiers, factor := exposure.NewTiers(nodes), max(int(s.now.GetReplicas()), placement.ReplicationFactor)
 	exposed := map[string][]shard.ID{}
+	set, _ := pins.FromInfos(s.pins) // placement reports only valid ones
+	var holding []*pins.Pin
 	for _, info := range s.now.GetShardInfos() {
 		d, err := api.ToDescriptor(info.Descriptor_)
-		if area := tiers.Avoidable(exposure.Voters(&d), factor); err == nil && area != "" {
+		area, pin := tiers.Avoidable(exposure.Voters(&d), factor), set.Of(d.Span)
+		switch {
+		case err != nil || area == "" || set.AcceptsLowerTolerance(d.Span): // nothing to report
+		case pin == nil:
 			exposed[area] = append(exposed[area], d.ID)
+		case !slices.Contains(holding, pin) && len(holding) < pinFindingsMax:
+			holding, found = append(holding, pin), append(found, exposedPinFinding(pin, area))
 		}
 	}
 	for _, area := range slices.Sorted(maps.Keys(exposed)) {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/placement/pins"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -21,6 +22,17 @@ func TestMajorityInOneZone(t *testing.T) {
 	if found := checkSpread(s); len(found) != 1 || !strings.Contains(found[0].What, "zone=a would make 1 shard") {
 		t.Errorf("with a third zone: %+v", found)
 	}
+	pin := &pins.Pin{Prefix: "a/", Nodes: []shard.NodeID{1, 2, 3}}
+	d.Span = pin.Span()
+	s.now.ShardInfos[0].Descriptor_, s.pins = api.FromDescriptor(&d), []*pb.PinInfo{{Pin: pin.Proto()}}
+	if found := checkSpread(s); len(found) != 1 || !strings.Contains(found[0].Todo, "1,2,3 --accept-lower-tolerance") {
+		t.Errorf("with a pin: %+v", found)
+	}
+	s.pins[0].Pin.AcceptLowerTolerance = true
+	if found := checkSpread(s); len(found) != 0 {
+		t.Errorf("with an accepted tolerance: %+v", found)
+	}
+	s.pins = nil
 	s.now.NodeInfos[3].Live = false
 	if found := checkSpread(s); len(found) != 0 {
 		t.Errorf("while it is down: %+v", found)

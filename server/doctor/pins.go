@@ -4,7 +4,9 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/kiloraft/kiloraft/api/describe/upgrade"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/placement/pins"
 )
@@ -27,6 +29,9 @@ func checkPins(s *clusterState) (found []Finding) {
 			continue
 		}
 		f.Severity, f.Doing = Warning, "its shards use other nodes if they must, and return when they can"
+		if pin.Locality != "" && upgrade.Of(s.now.GetNodeInfos()).Cluster.Active >= clusterversion.V16 {
+			f.Doing = "its shards get no replica outside the locality, so a repair waits for a node there"
+		}
 		f.Todo = fmt.Sprintf("remove the cause, choose other nodes with `kiloraft placement pin`, or run `%s`",
 			pin.UnpinCommand())
 		if s.paused() {
@@ -39,6 +44,16 @@ func checkPins(s *clusterState) (found []Finding) {
 	}
 	return append(found[:pinFindingsMax], Finding{Severity: found[pinFindingsMax].Severity, About: "cluster",
 		What: words.Plural(len(found)-pinFindingsMax, "more pin") + " not met", Todo: "run `kiloraft placement pins`"})
+}
+
+// exposedPinFinding is for a pin whose shards need an area, as they do after a further zone or region has joined.
+func exposedPinFinding(pin *pins.Pin, area string) Finding {
+	accepted := *pin
+	accepted.AcceptLowerTolerance = true
+	return Finding{Severity: Warning, About: pin.Subject(),
+		What: fmt.Sprintf("it is pinned to %s, and losing %s would make it unavailable, although a safer placement is "+
+			"possible", pin.Where(), area),
+		Todo: fmt.Sprintf("if this persists, change the pin, or accept this with `%s`", accepted.Command())}
 }
 
 // isPinned reports whether a pin includes a node, which may then have more than its share.

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -86,4 +87,46 @@ func TestAPinOutlastsTheLossOfItsNode(t *testing.T) {
 	c.mustRun(nil, "placement", "unpin", "--prefix", "hot/")
 	expect("[]", "placement", "pins", "-o", "json")
 	w.finish(t)
+}
+
+// TestAPinHoldsItsRegion runs the example of --help in a cluster with three regions, and tries to get a replica out.
+func TestAPinHoldsItsRegion(t *testing.T) {
+	cputest.Long(t)
+	t.Parallel()
+	c := newCluster(t)
+	regions := []string{"eu", "eu", "eu", "us", "asia"}
+	c.startNodes(len(regions), 1, func(node int) []string {
+		return []string{"--insecure", "--locality", "region=" + regions[node-1]}
+	})
+	expectFailure(t, c.run("placement", "pin", "--prefix", "eu/", "--locality", "region=eu"), 1,
+		"--accept-lower-tolerance")
+	example := regexp.MustCompile(`kiloraft (placement pin --prefix eu/.*)`).
+		FindStringSubmatch(c.run("placement", "pin", "--help").Stdout)
+	var status pinStatus
+	c.waitFor(time.Minute, "a pin that is met", func() bool {
+		c.mustRun(&status, append(strings.Fields(example[1]), "--timeout", "2m")...)
+		return status.Met
+	})
+	if o := c.run("status"); !strings.Contains(o.Stdout, `pinned    prefix "eu/" tolerates`) {
+		t.Errorf("%+v", o)
+	}
+	if o := c.run("doctor"); strings.Contains(o.Stdout, "losing region=eu") {
+		t.Errorf("%+v", o)
+	}
+
+	shards := c.shardList()
+	pinned := shards[slices.IndexFunc(shards, func(s localcluster.Shard) bool { return s.Start == "eu/" })]
+	inside, outside := fmt.Sprint(c.nodeID(c.Nodes[2])), fmt.Sprint(c.nodeID(c.Nodes[3]))
+	const bound = `prefix "eu/" is pinned to locality region=eu`
+	expectFailure(t, c.run("shard", "move", fmt.Sprint(pinned.ID), "--from", inside, "--to", outside), 1, bound)
+	expectFailure(t, c.run("node", "decommission", inside), 1, bound)
+
+	c.Nodes[2].Kill()
+	c.waitFor(time.Minute, "a status and a metric that show the pin", func() bool {
+		var unmet float64
+		for _, p := range slices.Delete(slices.Clone(c.Nodes), 2, 3) {
+			unmet += p.metric("kiloraft_pins_unmet")
+		}
+		return unmet == 1 && strings.Contains(c.run("status").Stdout, `the pin of prefix "eu/" is not met`)
+	})
 }

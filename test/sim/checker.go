@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kiloraft/kiloraft/placement/pins"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -40,6 +41,7 @@ type Checker struct {
 	splits         map[shard.ID]logIndex // children, and where the split is logged
 	merges         mergeLog
 	highWater      map[shard.ID]highWater
+	bindingPin     *pins.Pin // see check_pins.go; nil: none
 	// onWriteIf gets each write of a role.KindWriteIf once. It is nil unless the cluster is or has a standby.
 	onWriteIf func(key, value []byte)
 	// onApply are called when a replica has applied a command without a refusal. They must not keep the command, or act at once.

@@ -100,6 +100,7 @@ func (m *observedMachine) Apply(b *storage.Batch, position raftgroup.Position, o
 }
 
 func (m *observedMachine) ApplyMembership(b *storage.Batch, position raftgroup.Position, change []byte) (bool, raftgroup.Result, error) {
+	first := len(m.checker.logEntry(m, position).ops) == 0 // other replicas may apply it much later
 	m.checkEntry(position, change)
 	before, epoch, phase := m.Machine.Descriptor().Replicas, m.Machine.Descriptor().Epoch, m.Machine.Descriptor().Merge.Phase
 	accepted, res, err := m.Machine.ApplyMembership(b, position, change)
@@ -110,6 +111,9 @@ func (m *observedMachine) ApplyMembership(b *storage.Batch, position raftgroup.P
 	}
 	if accepted && (phase == shard.MergeOpen || phase == shard.MergeFrozen) {
 		m.checker.Fail("shard %d is %v in a merge, and changes its membership at index %d", m.shard, phase, position.Index)
+	}
+	if first {
+		m.checker.checkNewReplicas(before, after)
 	}
 	for _, r := range before {
 		if _, stays := after.Replica(r.ID); !stays && r.Role != shard.Learner {

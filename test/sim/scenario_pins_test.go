@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/placement/exposure"
 	"github.com/kiloraft/kiloraft/placement/pins"
@@ -18,6 +19,10 @@ var pinScenarios = addScripts(map[string]scripted{
 	"PinsUnderFaults":  pinScript(pinsUnderFaults),
 	"PinHolds":         pinScript(pinHolds),
 	"PinnedNodeLeaves": pinScript(pinnedNodeLeaves),
+	"PinBinds": bindingScript(pinBinds, clusterversion.Newest, "region=eu,zone=a", "region=eu,zone=b",
+		"region=eu,zone=c", "region=eu,zone=a", "region=us,zone=a", "region=asia,zone=a"),
+	"PinBindsFromFinalization": bindingScript(pinBindsFromFinalization, clusterversion.V15, "region=eu", "region=eu",
+		"region=eu", "region=us"),
 })
 
 func TestPinScenarios(t *testing.T) {

@@ -57,7 +57,7 @@ func (c *Cluster) whyExposed() string {
 	tiers := exposure.NewTiers(nodes)
 	for _, d := range c.shards() {
 		voters := exposure.Voters(&d)
-		if zone := tiers.Avoidable(voters, len(voters)); zone != "" {
+		if zone := tiers.Avoidable(voters, len(voters)); zone != "" && !c.checker.isBound(&d) {
 			return fmt.Sprintf("shard %d needs %s: %v", d.ID, zone, d.Replicas)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/kiloraft/kiloraft/node"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/placement/pins"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -48,6 +49,7 @@ type clusterView struct {
 	// metaSilent: the meta shard did not answer, so shards whose nodes are all silent are missing
 	metaSilent bool
 	merged     []*pb.ShardInfo // what shards returns, once the view is complete
+	pins       *pins.Set       // caches reportedPins
 }
 
 // shards returns all shards in key order. The caller must not modify the slice.

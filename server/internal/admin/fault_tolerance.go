@@ -14,8 +14,13 @@ func (v *clusterView) faultTolerance(s *pb.StatusResponse) *pb.FaultTolerance {
 	if s.Leaderless > 0 || s.ShardsWithoutRevisions > 0 {
 		return &pb.FaultTolerance{}
 	}
+	return v.toleranceOf(v.shards())
+}
+
+// toleranceOf returns what may fail now, so that some shards keep their majorities.
+func (v *clusterView) toleranceOf(shards []*pb.ShardInfo) *pb.FaultTolerance {
 	nodes, localities := math.MaxInt, v.localities()
-	for _, sh := range v.shards() {
+	for _, sh := range shards {
 		nodes = min(nodes, v.spareVotes(sh, ""))
 		localities = slices.DeleteFunc(localities, func(lost string) bool { return v.spareVotes(sh, lost) < 0 })
 	}

@@ -35,6 +35,14 @@ func (f *forecast) shard(id uint64) *placement.Shard {
 	return nil
 }
 
+func (f *forecast) setState(id shard.NodeID, state shard.NodeState) {
+	for i := range f.Nodes {
+		if f.Nodes[i].ID == id {
+			f.Nodes[i].State = state
+		}
+	}
+}
+
 // run returns what placement would change about the given shards, and what they wait for.
 func (f *forecast) run(shards []*placement.Shard) *pb.Forecast {
 	before := make([]placement.Shard, len(shards))
@@ -141,11 +149,7 @@ func (v *clusterView) forecastState(id uint64, to shard.NodeState) *pb.Forecast 
 		return &pb.Forecast{} // rebalancing brings leaders back later; which ones is not known
 	}
 	f := v.newForecast()
-	for i := range f.Nodes {
-		if n := &f.Nodes[i]; uint64(n.ID) == id {
-			n.State = to
-		}
-	}
+	f.setState(shard.NodeID(id), to)
 	var concerned []*placement.Shard
 	for _, s := range f.Shards {
 		if _, there := s.Descriptor.ReplicaOn(shard.NodeID(id)); there && (to == shard.Decommissioning || uint64(s.Leader) == id) {

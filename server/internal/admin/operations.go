@@ -198,6 +198,9 @@ func (s *Service) ChangeReplicas(ctx context.Context, q *pb.ChangeReplicasReques
 	if err := v.checkChange(q); err != nil {
 		return nil, err
 	}
+	if err := s.checkTargetIsPinned(ctx, v, q); err != nil {
+		return nil, err
+	}
 	if q.DryRun {
 		if err := s.mayBegin(ctx, shard.ID(q.Shard)); err != nil {
 			return nil, err
@@ -228,7 +231,7 @@ func (s *Service) mayBegin(ctx context.Context, id shard.ID) error {
 func (s *Service) DecommissionNode(ctx context.Context, q *pb.DecommissionNodeRequest) (*pb.OperationResponse, error) {
 	v, err := s.view(ctx, allShards)
 	if err == nil {
-		err = s.checkNotPinned(ctx, v, q.Node)
+		err = s.checkNotPinned(ctx, v, q)
 	}
 	switch {
 	case err != nil:

@@ -4,7 +4,9 @@ import (
 	"context"
 	"slices"
 
+	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/node"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/pins"
@@ -48,6 +50,9 @@ func (s *Service) SetPin(ctx context.Context, q *pb.SetPinRequest) (*pb.SetPinRe
 		return nil, err
 	}
 	if err := s.cfg.Node.ClusterVersions().Require(pin.ClusterVersion()); err != nil {
+		if pin.ClusterVersion() > clusterversion.V15 {
+			return nil, invalidf("a pin", "with --accept-lower-tolerance or a locality of leaders %v", err)
+		}
 		return nil, invalidf("a pin", "%v", err)
 	}
 	before, err := await.Meta(ctx, s.cfg.Catalog.ReadPins)
@@ -114,7 +119,7 @@ func (s *Service) changePins(ctx context.Context, v *clusterView, edit func(*pin
 	return err
 }
 
-// checkPin refuses a pin that placement could not follow without making its shards less safe.
+// checkPin refuses a pin that placement could not follow, or that makes its shards less safe without consent.
 func (v *clusterView) checkPin(pin *pins.Pin) error {
 	if v.metaSilent { // the states and localities of nodes may be missing
 		return notReadyf("the meta shard did not respond in time; try again")
@@ -134,16 +139,62 @@ func (v *clusterView) pinRefusal(pin *pins.Pin, without uint64) string {
 	return placement.NewPlan(placement.View{Nodes: nodes}, v.limits()).PinRefusal(pin)
 }
 
-// checkNotPinned refuses the decommission of a node that a pin needs. One that has begun goes on.
-func (s *Service) checkNotPinned(ctx context.Context, v *clusterView, id uint64) error {
-	if v.nodes[id] == nil || v.states[id] == shard.Decommissioning {
+// pinsBind is placement.View.PinsBind.
+func (v *clusterView) pinsBind() bool {
+	return api.ToClusterVersions(v.reports[uint64(v.self)].GetNode().GetClusterVersions()).Active >= clusterversion.V16
+}
+
+// checkTargetIsPinned refuses a new replica outside the locality to which its shard is pinned.
+func (s *Service) checkTargetIsPinned(ctx context.Context, v *clusterView, q *pb.ChangeReplicasRequest) error {
+	if q.TargetNode == 0 || !v.pinsBind() {
 		return nil
+	}
+	sh, err := v.shard(q.Shard)
+	if err != nil {
+		return err
 	}
 	set, err := await.Meta(ctx, s.cfg.Catalog.ReadPins)
 	if err != nil {
 		return err
 	}
-	return v.checkNoPinNeeds(set, id)
+	target := shard.NodeID(q.TargetNode)
+	if pin := placement.BindingPin(set, spanOf(sh), target, v.locality(target)); pin != nil {
+		return shard.InputTargetNode.Invalidf("%s; choose a node in that locality, or run `%s`",
+			placement.ExclusionText(pin, target, v.locality(target)), pin.UnpinCommand())
+	}
+	return nil
+}
+
+// checkNotPinned refuses the decommission of a node that a pin needs. One that has begun goes on.
+func (s *Service) checkNotPinned(ctx context.Context, v *clusterView, q *pb.DecommissionNodeRequest) error {
+	if v.nodes[q.Node] == nil || v.states[q.Node] == shard.Decommissioning {
+		return nil
+	}
+	set, err := await.Meta(ctx, s.cfg.Catalog.ReadPins)
+	if err == nil {
+		err = v.checkNoPinNeeds(set, q.Node)
+	}
+	if err != nil || q.Shrink {
+		return err
+	}
+	return v.checkVotersMayLeave(set, shard.NodeID(q.Node))
+}
+
+// checkVotersMayLeave returns an error if a pinned locality has no node that could replace a voter of a node.
+func (v *clusterView) checkVotersMayLeave(set *pins.Set, id shard.NodeID) error {
+	if set == nil {
+		return nil
+	}
+	f := v.newForecast()
+	f.Pins = set
+	f.setState(id, shard.Decommissioning)
+	p := placement.NewPlan(f.View, f.limits)
+	for _, s := range f.Shards {
+		if why := p.WhyPinKeepsVoter(s, id); why != "" {
+			return invalidf("node", "%d cannot be decommissioned: %s first", id, why)
+		}
+	}
+	return nil
 }
 
 // checkNoPinNeeds returns an error if a pin names a node, or has a locality that would be refused without it.

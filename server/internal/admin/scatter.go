@@ -13,7 +13,6 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/catalog"
-	"github.com/kiloraft/kiloraft/placement/pins"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -78,7 +77,7 @@ func scatterShards(
 // descriptor does not decode.
 func (v *clusterView) placementView() placement.View {
 	out := placement.View{Nodes: v.placementNodes(), Paused: v.placement().GetPaused()}
-	out.Pins, _ = pins.FromInfos(v.placement().GetPins()) // placement reports only valid ones
+	out.Pins, out.PinsBind = v.reportedPins(), v.pinsBind()
 	for _, sh := range v.shards() {
 		d, err := api.ToDescriptor(sh.Descriptor_)
 		if err != nil {
@@ -128,7 +127,8 @@ func (v *clusterView) votersWantedOn(sh *pb.ShardInfo, nodes int) int {
 		return v.limits().VotersWanted(shard.ID(sh.Descriptor_.Id), nodes)
 	}
 	voting := slices.DeleteFunc(v.placementNodes(), func(n placement.Node) bool { return !v.mayVote(uint64(n.ID)) })
-	p := placement.NewPlan(placement.View{Nodes: voting, Paused: v.placement().GetPaused()}, v.limits())
+	p := placement.NewPlan(placement.View{Nodes: voting, Paused: v.placement().GetPaused(), Pins: v.reportedPins()},
+		v.limits())
 	return p.VotersWanted(&placement.Shard{Descriptor: d, Bytes: sh.Bytes}, nodes)
 }
 

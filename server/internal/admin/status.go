@@ -25,7 +25,7 @@ func (v *clusterView) status() *pb.StatusResponse {
 	s.Replicas = uint64(v.limits().ReplicationFactor)
 	v.count(s, incomplete)
 	s.Home, s.GatheredOn = v.placement().GetHome(), v.placement().GetGatheredOn()
-	s.MayFail = v.faultTolerance(s)
+	s.MayFail, s.PinTolerances = v.faultTolerance(s), v.pinTolerances()
 	if incomplete {
 		s.Problems = append(s.Problems,
 			"the meta shard has no leader, so this report omits shards whose nodes are all unreachable")
@@ -45,6 +45,7 @@ func (v *clusterView) status() *pb.StatusResponse {
 	diskProblems, badDisk := diskProblems(s.NodeInfos)
 	s.Problems = append(s.Problems, diskProblems...)
 	s.Problems = append(s.Problems, v.shardProblems(s)...)
+	s.Problems = append(s.Problems, v.pinProblems()...)
 	if text, lasted := describe.Overload(s.NodeInfos); text != "" {
 		s.Problems = append(s.Problems,
 			fmt.Sprintf("%s (for %s); run `kiloraft doctor` to find the caller", text, words.Duration(lasted)))
@@ -151,12 +152,12 @@ func (v *clusterView) wantedMetaVoters(meta *pb.ShardInfo) int {
 	return max(v.wantedVoters(), v.votersWantedOn(meta, serve))
 }
 
-// wantedVotersOf returns wantedVoters or wantedMetaVoters.
+// wantedVotersOf returns wantedVoters or wantedMetaVoters, or fewer if a pin has lowered the replication factor.
 func (v *clusterView) wantedVotersOf(sh *pb.ShardInfo) int {
 	if sh.Descriptor_.Id == uint64(shard.MetaID) {
 		return v.wantedMetaVoters(sh)
 	}
-	return v.wantedVoters()
+	return min(v.wantedVoters(), v.factorOf(sh))
 }
 
 // votersWithAllNodes is wantedVoters as it would be if the unreachable nodes returned.
@@ -199,7 +200,7 @@ func (v *clusterView) count(s *pb.StatusResponse, metaSilent bool) {
 		if underReplicated {
 			s.UnderReplicated++
 		}
-		if underReplicated || voters < target {
+		if underReplicated || voters < min(target, v.factorOf(sh)) {
 			s.ShardsLackingVoters++
 		}
 	}

@@ -52,6 +52,22 @@ tests:
               summary: '2 shards in kiloraft depend on a single zone or region, although a safer layout is possible.'
               runbook: docs/operating/alerts.md#kiloraftshardsarebadlyspread
 
+  - name: a pin stays unmet while placement moves to another node
+    interval: 1m
+    input_series:
+      - {series: 'kiloraft_pins_unmet{job="kiloraft",instance="n1"}', values: '2x8 0x20'}
+      - {series: 'kiloraft_pins_unmet{job="kiloraft",instance="n2"}', values: '0x9 2x19'}
+      - {series: 'kiloraft_pins_unmet{job="kiloraft-restarted",instance="n3"}', values: '1x5 0x23'}
+    alert_rule_test:
+      - {alertname: KiloraftPinIsNotMet, eval_time: 14m}
+      - alertname: KiloraftPinIsNotMet
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kiloraft}
+            exp_annotations:
+              summary: '2 pins in kiloraft are not met.'
+              runbook: docs/operating/alerts.md#kiloraftpinisnotmet
+
   - name: the majority is lost, then the last node
     interval: 1m
     input_series:

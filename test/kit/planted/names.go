@@ -245,6 +245,8 @@ const (
 	PinnedLeaderBalanced        Bug = "pinned-leader-balanced: balancing takes a leader from its pin"
 	PinBoundaryMerged           Bug = "pin-boundary-merged: a merge crosses the end of a pinned prefix"
 	PinFillsDisk                Bug = "pin-fills-disk: a node that is low on space pulls replicas"
+	PinUnchecked                Bug = "pin-unchecked: a leader adds a learner outside the pinned locality"
+	PinRepairedOutside          Bug = "pin-repaired-outside: placement does not exclude nodes outside a pinned locality"
 	SecondShareDropped          Bug = "second-share-dropped: taken for a repetition"
 	SpansOverlap                Bug = "spans-overlap: keys are located twice"
 	QuietWatchCompacted         Bug = "quiet-watch-compacted: it resumes below the threshold"
@@ -439,6 +441,7 @@ func Bugs() []Bug {
 		AddWraps, AddRepeatedOnLatest, AddDropsLease, AddAttachesKey, FailedAddKeepsWrites, FailedAddOfPartIgnored,
 		PartWritesBesideFailedAdd, FenceOmitsFailedAdd, AddFailsInIdleList, LargeRetryOmitsFailedAdd, AddsConflict, AddUnread,
 		PinIgnoresZones, PinBlocksRepair, PinBlocksDrain, PinnedLeaderBalanced, PinBoundaryMerged, PinFillsDisk,
+		PinUnchecked, PinRepairedOutside,
 		SweepAborted, CursorIgnored, FreedBeforeStep, WaitRestarted, LeasedKeyFree,
 		OpenEndAsKey, EtcdPrevKV, EtcdNestedTxn, LockUnchecked, ChargedBeforeCheck,
 		RoleByHeader, WatchSurvives, TokenOutlivesPassword, CacheBeforeBucket,

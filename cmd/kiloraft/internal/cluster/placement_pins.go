@@ -12,10 +12,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kiloraft/kiloraft/api/describe/upgrade"
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/input"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/placement/pins"
 	"github.com/kiloraft/kiloraft/shard"
@@ -23,10 +26,12 @@ import (
 
 // pinRecord is a pin as JSON.
 type pinRecord struct {
-	Prefix   string   `json:"prefix"`
-	Nodes    []uint64 `json:"nodes"`    // empty: it has a locality
-	Locality string   `json:"locality"` // empty: it has nodes
-	Leader   uint64   `json:"leader"`   // 0: any
+	Prefix               string   `json:"prefix"`
+	Nodes                []uint64 `json:"nodes"`           // empty: it has a locality
+	Locality             string   `json:"locality"`        // empty: it has nodes
+	Leader               uint64   `json:"leader"`          // 0: any
+	LeaderLocality       string   `json:"leader_locality"` // empty: any
+	AcceptLowerTolerance bool     `json:"accept_lower_tolerance"`
 }
 
 // newPinRecord returns nil for nil.
@@ -34,7 +39,8 @@ func newPinRecord(m *kiloraftpb.Pin) *pinRecord {
 	if m == nil {
 		return nil
 	}
-	return &pinRecord{shard.FormatUserKey(m.Prefix), append([]uint64{}, m.Nodes...), m.Locality, m.Leader}
+	return &pinRecord{shard.FormatUserKey(m.Prefix), append([]uint64{}, m.Nodes...), m.Locality, m.Leader,
+		m.LeaderLocality, m.AcceptLowerTolerance}
 }
 
 // pinStatusRecord is a pin as JSON, with what placement reports of it.
@@ -52,23 +58,29 @@ func newPinStatusRecord(info *kiloraftpb.PinInfo) pinStatusRecord {
 
 func placementPinCommand(cc *cli.Context) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "pin --prefix PREFIX (--nodes IDS | --locality TIERS) [--leader NODE]",
+		Use:   "pin --prefix PREFIX (--nodes IDS | --locality TIERS) [--leader NODE|TIERS]",
 		Short: "Keep the shards of a prefix on chosen nodes",
 		Long: "Keep the shards of a prefix on chosen nodes. Placement splits shards at both ends of the prefix, " +
 			"moves their replicas, and balances the other shards around them. The pin replaces an earlier one of the " +
 			"same prefix. If pinned prefixes are nested, the longest one applies.\n\n" +
-			"A pin is rejected if its shards would have fewer replicas, or survive the loss of fewer zones or " +
-			"regions. If a pinned node dies or fills up, replicas go to other nodes, and return when they can.\n\n" +
+			"A pin by --locality binds: no replica is created outside the locality. If it has no node to spare, a " +
+			"repair waits, and a move or a decommission is rejected. With a pin by --nodes, replicas go to other " +
+			"nodes if a pinned one dies or fills up, and return when they can.\n\n" +
+			"A pin is rejected if its shards would survive fewer failures than other shards, as those in one of " +
+			"three regions do. Pass --accept-lower-tolerance to allow that.\n\n" +
 			"The command waits until the pin is met, or until something keeps it from being met, which it prints as a " +
 			"warning. After a timeout or Ctrl-C the pin stays, and you can track it with `kiloraft placement pins`.",
 		Example: `  kiloraft placement pin --prefix orders/ --nodes 4,5,6 --leader 6 --dry-run
-  kiloraft placement pin --prefix eu/ --locality region=eu`,
+  kiloraft placement pin --prefix eu/ --locality region=eu --accept-lower-tolerance`,
 		Args: cli.NoArguments,
 	}
 	parsePrefix := addPinPrefixFlag(cmd)
 	nodes := cmd.Flags().StringSlice("nodes", nil, "`IDS` of the nodes for the replicas, at least one for each replica")
 	locality := cmd.Flags().String("locality", "", "use all nodes whose locality has these `TIERS`, such as region=eu")
-	leader := cmd.Flags().Uint64("leader", 0, "ID of the `NODE` that leads the shards while it is healthy")
+	leader := cmd.Flags().String("leader", "",
+		"ID of the `NODE` that leads the shards while it is healthy, or a locality of such nodes, such as zone=a")
+	accept := cmd.Flags().Bool("accept-lower-tolerance", false,
+		"allow the shards to survive the loss of fewer nodes, zones or regions than other shards")
 	dryRun := cli.AddDryRunFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		prefix, err := parsePrefix()
@@ -79,6 +91,7 @@ func placementPinCommand(cc *cli.Context) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		pin.AcceptLowerTolerance = *accept
 		return cc.WaitOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
 			return setPin(ctx, cc, c, pin, *dryRun)
 		})(cmd, args)
@@ -105,14 +118,17 @@ func addPinPrefixFlag(cmd *cobra.Command) func() (string, error) {
 	}
 }
 
-func parsePin(prefix string, nodes []string, locality string, leader uint64) (pin *pins.Pin, err error) {
+func parsePin(prefix string, nodes []string, locality, leader string) (pin *pins.Pin, err error) {
 	switch {
 	case len(nodes) == 0 && locality == "":
 		return nil, cli.Usagef("--nodes or --locality is missing; see `kiloraft node list`")
 	case len(nodes) > 0 && locality != "":
 		return nil, cli.Usagef("pass --nodes or --locality, not both")
 	}
-	pin = &pins.Pin{Prefix: prefix, Leader: shard.NodeID(leader)}
+	pin = &pins.Pin{Prefix: prefix}
+	if pin.Leader, pin.LeaderLocality, err = parseLeader(leader); err != nil {
+		return nil, err
+	}
 	for _, text := range nodes {
 		id, err := cli.ParseID(text, "a node", "node list")
 		if err != nil {
@@ -130,7 +146,44 @@ func parsePin(prefix string, nodes []string, locality string, leader uint64) (pi
 	return pin, nil
 }
 
+// parseLeader reads the value of --leader. Both "" and 0 stand for any node.
+func parseLeader(text string) (shard.NodeID, shard.Locality, error) {
+	if strings.Contains(text, "=") {
+		locality, err := shard.ParseLocality(text)
+		if err != nil {
+			return 0, "", cli.Usagef("--leader: %v", err)
+		}
+		return 0, locality, nil
+	}
+	id, err := input.ParseCount(cmp.Or(text, "0"))
+	if err != nil {
+		return 0, "", cli.Usagef("--leader %q is neither a node ID nor a locality such as zone=a; "+
+			"see `kiloraft node list`", text)
+	}
+	return shard.NodeID(id), "", nil
+}
+
+// checkPinVersion refuses a pin that an older node would store without some of its fields. Once a node runs at the
+// pin's version, no older one can answer.
+func checkPinVersion(ctx context.Context, c *connection.Conn, pin *pins.Pin) error {
+	if pin.ClusterVersion() <= clusterversion.V15 {
+		return nil
+	}
+	response, err := c.ListNodes(ctx)
+	if err != nil {
+		return err
+	}
+	if active := upgrade.Of(response.GetNodes()).Cluster.Active; active < pin.ClusterVersion() {
+		return fmt.Errorf("--accept-lower-tolerance and a locality in --leader need cluster version %d, and the "+
+			"cluster has %d; upgrade all nodes, then run `kiloraft upgrade finalize`", pin.ClusterVersion(), active)
+	}
+	return nil
+}
+
 func setPin(ctx context.Context, cc *cli.Context, c *connection.Conn, pin *pins.Pin, dryRun bool) error {
+	if err := checkPinVersion(ctx, c, pin); err != nil {
+		return err
+	}
 	request := &kiloraftpb.SetPinRequest{Pin: pin.Proto(), DryRun: dryRun}
 	response, err := connection.CallAdmin(ctx, c, kiloraftpb.AdminClient.SetPin, request)
 	if err != nil {
@@ -140,7 +193,7 @@ func setPin(ctx context.Context, cc *cli.Context, c *connection.Conn, pin *pins.
 		cc.PrintMessage("kiloraft: warning: a prefix is not a pattern, so the pin applies only to keys with a literal *")
 	}
 	where := pin.Where()
-	if previous := pins.FromProto(response.Previous); response.Previous != nil && !previous.Equal(pin) {
+	if previous := pins.FromProto(response.Previous); response.Previous != nil && previous.Where() != where {
 		where += fmt.Sprintf(" (before: %s)", previous.Where())
 	}
 	if dryRun {

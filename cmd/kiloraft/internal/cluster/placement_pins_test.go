@@ -24,6 +24,10 @@ func TestPinCommandsSayWhatIsWrong(t *testing.T) {
 		"pin --prefix a --locality eu":                      "KEY=VALUE",
 		"pin --prefix a --nodes 3,2,010 --leader 10":        "upgrade finalize",
 		"pin --prefix a --locality zone=a,disk=b --dry-run": "upgrade finalize",
+		"pin --prefix a --nodes 1,2,3 --leader eu":          "neither a node ID nor a locality",
+		"pin --prefix a --nodes 1,2,3 --leader zone=":       "KEY=VALUE",
+		"pin --prefix a --nodes 1,2,3 --leader zone=a":      "need cluster version 16",
+		"pin --prefix a --nodes 1 --accept-lower-tolerance": "need cluster version 16",
 		"unpin --prefix a":                                  "upgrade finalize",
 		"pins":                                              "upgrade finalize",
 	} {
@@ -39,6 +43,8 @@ func TestANoteHasTheCommandThatPinsAChange(t *testing.T) {
 		pin := &kiloraftpb.Pin{Prefix: []byte("u"), Nodes: nodes, Leader: leader}
 		return []*kiloraftpb.PinInfo{{Pin: pin, Nodes: nodes}}
 	}
+	inEurope := []*kiloraftpb.PinInfo{
+		{Pin: &kiloraftpb.Pin{Prefix: []byte("u"), Locality: "region=eu"}, Nodes: []uint64{1, 2, 3, 4}}}
 	for _, c := range []struct {
 		start, end     string
 		source, target shard.NodeID
@@ -54,6 +60,7 @@ func TestANoteHasTheCommandThatPinsAChange(t *testing.T) {
 		{"user/5", "user/7", 0, 2, pinned(1, 1, 2, 3, 4), "will undo", "--prefix u --nodes 1,2,3,4 --leader 2"},
 		{"user/5", "user/7", 1, 4, pinned(0, 2, 3, 4), "", ""},
 		{"user/5", "user/7", 0, 2, pinned(2, 1, 2, 3), "", ""},
+		{"user/5", "user/7", 1, 4, inEurope, "within the locality region=eu", ""},
 	} {
 		d := &kiloraftpb.Descriptor{Id: 2, Start: shard.UserKey([]byte(c.start)), End: shard.UserKey([]byte(c.end))}
 		for node := range uint64(3) {
@@ -61,16 +68,17 @@ func TestANoteHasTheCommandThatPinsAChange(t *testing.T) {
 		}
 		note := manualChange{d, c.source, c.target}.note(c.pins, true)
 		if (note == "") != (c.says == "") || !strings.Contains(note, c.says) ||
-			(note != "" && !strings.HasSuffix(note, "`kiloraft placement pin "+c.command+"`")) {
+			(c.command != "") != strings.HasSuffix(note, "`kiloraft placement pin "+c.command+"`") {
 			t.Errorf("%+v: %s", c, note)
 		}
 	}
 }
 
 func FuzzParsePin(f *testing.F) {
-	f.Add("6 4 5", "", uint64(6))
-	f.Add("", "region=eu, zone=a", uint64(0))
-	f.Fuzz(func(t *testing.T, nodes, locality string, leader uint64) {
+	f.Add("6 4 5", "", "6")
+	f.Add("", "region=eu, zone=a", "")
+	f.Add("", "region=eu", "zone=a, rack=1")
+	f.Fuzz(func(t *testing.T, nodes, locality, leader string) {
 		if pin, err := parsePin("a/", strings.Fields(nodes), locality, leader); err == nil && pin.Check() != nil {
 			t.Fatalf("%+v is accepted: %v", pin, pin.Check())
 		}

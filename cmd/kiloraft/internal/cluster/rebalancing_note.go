@@ -57,7 +57,7 @@ func (m manualChange) note(infos []*kiloraftpb.PinInfo, balancesReplicas bool) s
 	set, _ := pins.FromInfos(infos)
 	if i, inside := set.Locate(span); i != pins.None && len(inside) == 0 {
 		pin, included := set.All()[i], slices.Contains(infos[i].Nodes, uint64(m.target))
-		wanted.Prefix = pin.Prefix
+		wanted.Prefix, wanted.AcceptLowerTolerance = pin.Prefix, pin.AcceptLowerTolerance
 		undoes := fmt.Sprintf("%s is pinned to %s, so placement will undo this", pin.Subject(), pin.Where())
 		switch {
 		case m.source == 0 && pin.Leader == m.target:
@@ -69,6 +69,11 @@ func (m manualChange) note(infos []*kiloraftpb.PinInfo, balancesReplicas bool) s
 			if pin.Leader != 0 {
 				text = undoes
 			}
+		case pin.Locality != "" && included: // a pin by nodes in its place would no longer bind
+			if !mayUndo || len(infos[i].Nodes) <= len(wanted.Nodes) {
+				return ""
+			}
+			return text + ", within the locality " + string(pin.Locality)
 		case !included || pin.Leader == m.source:
 			text, mayUndo = undoes+" when it can", true
 		case len(infos[i].Nodes) <= len(wanted.Nodes):

@@ -54,12 +54,35 @@ type statusRecord struct {
 	GatheredOn uint64 `json:"gathered_on"`
 	// Standby is null if the cluster serves, or the meta shard does not answer.
 	Standby *backupstatus.StandbyRecord `json:"standby"`
+	// PinTolerances has the pins whose shards survive less than others, or may do so. MayFail covers them, too.
+	PinTolerances []pinToleranceRecord `json:"pin_tolerances"`
+}
+
+// pinToleranceRecord is what may fail now, so that the shards of a pin keep their majorities.
+type pinToleranceRecord struct {
+	pinRecord
+	MayFail mayFailRecord `json:"may_fail"`
+}
+
+func newPinToleranceRecord(t *kiloraftpb.PinTolerance) pinToleranceRecord {
+	return pinToleranceRecord{*newPinRecord(t.GetPin()), newMayFailRecord(t.GetMayFail())}
+}
+
+func (r *pinToleranceRecord) text() string {
+	if r.MayFail.Nodes == 0 {
+		return fmt.Sprintf("prefix \"%s\" tolerates no further failure of its nodes", r.Prefix)
+	}
+	return fmt.Sprintf("prefix \"%s\" tolerates the loss of %s", r.Prefix, r.MayFail.text(false))
 }
 
 // mayFailRecord is what may fail now, so that every shard keeps its majority.
 type mayFailRecord struct {
 	Nodes      uint64   `json:"nodes"`      // whichever they are
 	Localities []string `json:"localities"` // any one of them, in place of those nodes
+}
+
+func newMayFailRecord(t *kiloraftpb.FaultTolerance) mayFailRecord {
+	return mayFailRecord{Nodes: t.GetNodes(), Localities: append([]string{}, t.GetLocalities()...)}
 }
 
 func (r *mayFailRecord) text(outage bool) string {
@@ -88,8 +111,9 @@ func newStatusRecord(s *kiloraftpb.StatusResponse) statusRecord {
 	r.Home, r.GatheredOn = append([]uint64{}, s.GetHome()...), s.GetGatheredOn()
 	r.Replicas = max(s.GetReplicas(), placement.ReplicationFactor)
 	if t := s.GetMayFail(); t != nil {
-		r.MayFail = &mayFailRecord{Nodes: t.GetNodes(), Localities: append([]string{}, t.GetLocalities()...)}
+		r.MayFail = new(newMayFailRecord(t))
 	}
+	r.PinTolerances = output.ConvertAll(s.GetPinTolerances(), newPinToleranceRecord)
 	r.Standby = backupstatus.NewStandbyRecord(s.GetStandby())
 	u := upgrade.Of(s.GetNodeInfos())
 	r.ClusterVersion, r.Problems = u.Cluster.Active, append(r.Problems, u.Problems()...)
@@ -197,6 +221,9 @@ func writeHealth(cc *cli.Context, w io.Writer, r *statusRecord, s *kiloraftpb.St
 	}
 	if r.MayFail != nil {
 		fmt.Fprintf(&b, "may fail  %s\n", r.MayFail.text(r.Leaderless+r.ShardsWithoutRevisions > 0))
+	}
+	for i := range r.PinTolerances {
+		fmt.Fprintf(&b, "pinned    %s\n", r.PinTolerances[i].text())
 	}
 	if len(r.Home) > 0 {
 		fmt.Fprintf(&b, "home      leaders are kept on %s\n", words.IDs("node", r.Home))
