@@ -68,8 +68,8 @@ var (
 	leasedKeyBytes = int(reflect.TypeFor[shard.LeasedKey]().Size())
 )
 
-// decodedBytes returns the memory of a command's lists. Their keys and values stay in the encoding.
-func decodedBytes(c *shard.Command) int {
+// listBytes returns the memory of a decoded command's lists. Their keys and values stay in the encoding.
+func listBytes(c *shard.Command) int {
 	return len(c.Compares)*compareBytes + (len(c.Then)+len(c.Else))*batchOpBytes
 }
 
@@ -81,8 +81,8 @@ func (l *putLeases) bytes() int {
 	return (cap(l.then)+cap(l.otherwise))*leaseIDBytes + cap(l.keys)*leasedKeyBytes
 }
 
-// decodeAgain decodes a command that was decoded when it arrived.
-func decodeAgain(encoded []byte, c *shard.Command) {
+// mustDecode decodes a command that was decoded when it arrived.
+func mustDecode(encoded []byte, c *shard.Command) {
 	if err := shard.DecodeCommand(encoded, c); err != nil {
 		panic("a command that was decoded before: " + err.Error())
 	}

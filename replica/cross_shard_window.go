@@ -66,7 +66,7 @@ func (b *crossShardBatch) Begin(admitted bool) {
 	b.admitted, b.beganAt = admitted, s.slow.now()
 	if admitted {
 		s.transactions.queue.Submit(func() {
-			decodeAgain(b.encoded, b.decoded)
+			mustDecode(b.encoded, b.decoded)
 			b.run()
 		})
 		return

@@ -36,7 +36,7 @@ func (s *Store) chargeRates(st *Stream, span shard.Span, encoded []byte, c *shar
 	return func(p shard.Response) {
 		if p.Result.Bytes() >= ratelimit.TokenBytes {
 			var c shard.Command // no budget would count it, if it were kept until now
-			decodeAgain(encoded, &c)
+			mustDecode(encoded, &c)
 			executed := c.Else
 			if p.Result.Found {
 				executed = c.Then
