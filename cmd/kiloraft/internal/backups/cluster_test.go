@@ -52,12 +52,10 @@ func TestResults(t *testing.T) {
 	put("a/2", "y")
 	runOn(t, live, restore).Fails(t, cli.ExitFailed, "not empty", "--prefix to restore")
 	runOn(t, live, restore+" --prefix b/").Fails(t, cli.ExitNotFound, `no key has the prefix "b/" at revision 3`)
-	for _, flags := range []string{"", " --dry-run"} {
-		r := runOn(t, live, restore+" --prefix a/"+flags)
-		if r.Code != cli.ExitFailed || !strings.Contains(r.Stdout, " 0 of 2 keys") ||
-			!strings.Contains(r.Stderr, "from the backup in 1 key; pass --overwrite") {
-			t.Errorf("a restore that skips the only key that differs: %+v", r)
-		}
+	runOn(t, live, restore+" --prefix a/ --dry-run").Succeeds(t, "would restore 0 of 2 keys", "pass --overwrite")
+	if r := runOn(t, live, restore+" --prefix a/"); r.Code != cli.ExitFailed ||
+		!strings.Contains(r.Stdout, "restored 0 of 2 keys") || !strings.Contains(r.Stderr, "in 1 key; pass --overwrite") {
+		t.Errorf("a restore that skips the only key that differs: %+v", r)
 	}
 	runOn(t, live, restore+" --prefix a/ --overwrite --dry-run").Succeeds(t, "would restore 1 of 2 keys", "nothing was changed")
 	runOn(t, live, restore+" --prefix a/ --overwrite -o json").HasJSON(t, `{"revision": 3, "replaced": 1, "unchanged": 1, "dry_run": false}`)

@@ -38,7 +38,7 @@ func (r *restoreRun) restorePrefix(ctx context.Context, config restore.Config) e
 	}
 	record := prefixRecord{r.record(result.Point, result.Keys, result.Bytes), result.Written, result.Replaced, result.Unchanged, result.Kept, result.LeaseEnded}
 	err = r.Print(record, func(w io.Writer) error { return r.writePrefixResult(w, record, result.Point) })
-	if err == nil && result.SkippedAll() {
+	if err == nil && result.SkippedAll() && !record.DryRun { // a dry run also serves to check a backup
 		return r.explainSkipped(record)
 	}
 	return err
@@ -56,12 +56,8 @@ func (r *restoreRun) explainSkipped(p prefixRecord) error {
 	if p.LeaseEnded > 0 {
 		steps = append(steps, "pass --drop-ended-leases to restore keys without their leases")
 	}
-	outcome := "no key was restored, and the cluster still differs"
-	if p.DryRun {
-		outcome = "no key would be restored, although the cluster differs"
-	}
-	return fmt.Errorf("%s from the backup in %s; %s", outcome, words.Plural(p.Kept+p.LeaseEnded, "key"),
-		strings.Join(steps, ", and "))
+	return fmt.Errorf("no key was restored, and the cluster still differs from the backup in %s; %s",
+		words.Plural(p.Kept+p.LeaseEnded, "key"), strings.Join(steps, ", and "))
 }
 
 // explainUnfinished adds the next step to the error of a restore by puts. command continues it.
