@@ -359,3 +359,25 @@ func TestLimitsAreNamedWithinTheNamespace(t *testing.T) {
 		}
 	}
 }
+
+func TestGuardInAnotherNamespace(t *testing.T) {
+	root, stop := exampleClient()
+	defer stop()
+	ctx, clients := t.Context(), []*client.Client{root, root.WithPrefix([]byte("a/")), root.WithPrefix([]byte("b/"))}
+	for _, holder := range clients[:2] {
+		session := must(holder.NewSession(ctx, time.Minute))
+		lock := must(session.Lock(ctx, "lock"))
+		write := client.BatchRequest{Compares: []client.Compare{lock.Guard()},
+			Then: []client.BatchOp{client.PutOp([]byte("k"), nil)}}
+		expect := func(held bool) {
+			for i, c := range clients {
+				if res := must(c.Batch(ctx, write)); res.Held != held {
+					t.Errorf("client %d: the guard holds: %t", i, res.Held)
+				}
+			}
+		}
+		expect(true)
+		check(session.Close(ctx))
+		expect(false)
+	}
+}
