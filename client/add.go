@@ -27,11 +27,14 @@ func AddOp(key []byte, delta int64) BatchOp {
 
 // Add adds delta to a counter atomically, and returns the sum and the revision of the write. It takes effect once, and
 // a retry returns the same sum. Adds do not conflict with each other, so many callers can share one counter. It takes
-// WithRetries and WithOperation, and needs the permissions to read and to write the key.
+// the options of Put, and needs the permissions to read and to write the key.
 //
-// A counter is a decimal int64 as text, which any client can get, put or watch. A missing key counts as 0, and an
-// existing one keeps its lease. A sign, leading zeros and surrounding white space are accepted, within 32 bytes: "+5",
-// "005" and "5\n" are all 5. The sum is stored without them, except for a minus. An empty value is not a counter.
+// WithTTL and WithLease apply only if the add creates the key, so a counter expires however busy it is. An existing key
+// keeps its lease, or stays without one. These two options need cluster version 16.
+//
+// A counter is a decimal int64 as text, which any client can get, put or watch. A missing key counts as 0. A sign,
+// leading zeros and surrounding white space are accepted, within 32 bytes: "+5", "005" and "5\n" are all 5. The sum is
+// stored without them, except for a minus. An empty value is not a counter.
 //
 // If the key has another value, or the sum is not an int64, Add fails with a CounterError and writes nothing.
 func (c *Client) Add(ctx context.Context, key []byte, delta int64, opts ...CallOption) (
@@ -39,9 +42,15 @@ func (c *Client) Add(ctx context.Context, key []byte, delta int64, opts ...CallO
 	c, report := c.observe(ctx, "Add")
 	defer report.end(&err)
 	var res BatchResult
-	o, err := collectOptions(takesRetries|takesOperation, opts)
+	o, err := collectOptions(takesWrite|takesTTL, opts)
 	if err == nil {
-		res, err = c.smallBatch(ctx, &BatchRequest{Then: []BatchOp{AddOp(key, delta)}}, o)
+		err = c.checkKeepsLease(ctx, key, o.lease)
+	}
+	if err == nil {
+		err = c.writeWithTTL(ctx, o, func(o callOptions) (err error) {
+			res, err = c.smallBatch(ctx, &BatchRequest{Then: []BatchOp{AddOp(key, delta)}}, o)
+			return err
+		})
 	}
 	if err != nil {
 		return 0, 0, &OpError{Op: "add", Key: key, Err: err}

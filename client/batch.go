@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -75,6 +76,7 @@ type Compare struct {
 
 	isRange bool // [Key, end); empty bounds: unbounded
 	end     []byte
+	keys    *namespace // that Key belongs to; nil: that of the client which sends the compare
 }
 
 // Unchanged returns a condition on a range: no key of [start, end) was written or deleted after a
@@ -92,15 +94,20 @@ type BatchOp struct {
 	Key   []byte     // of a range its start
 	End   []byte     // of a range; empty bounds: unbounded
 	Value []byte     // of a put
-	Lease LeaseID    // of a put; see WithLease
+	Lease LeaseID    // of a put or an add; see WithLease
 	Delta int64      // of an add
+
+	// NextRevision is for Kiloraft's restores and imports, and may change in any release. It gives a put or a delete, and
+	// those after it, the revision that follows the one of the operation before. Such a batch has only puts and deletes,
+	// and no Else. It may write a key once at each revision. BatchResult.Revision is its first one.
+	NextRevision bool
 
 	// For a scan:
 	Limit    int  // of rows; 0: none, and the range has at most 10,000 keys
 	Reverse  bool // from End down to Key
 	KeysOnly bool // rows without values
 
-	ttl time.Duration // of a put in a Tx, whose commit gets the lease
+	ttl time.Duration // of a put or an add in a Tx, whose commit gets the lease
 }
 
 // PutOp writes a value.
@@ -274,6 +281,9 @@ func (c *Client) smallBatch(ctx context.Context, b *BatchRequest, o callOptions)
 	for i := range executed {
 		r := &res.Results[i]
 		out.Results[i] = OpResult{KeyValue: KeyValue{Key: executed[i].Key, Value: r.Value, Revision: r.Revision, KeyMeta: r.KeyMeta}, More: r.Resume != nil, Deleted: int(r.Count)}
+		if res.Found && cmd.IsOrdered() {
+			out.Results[i].Revision += Revision(cmd.Then[i].Offset)
+		}
 		if executed[i].Kind == shard.KindAdd {
 			if out.Results[i].Sum, err = sumOf(r); err != nil {
 				return BatchResult{}, err
@@ -302,7 +312,7 @@ func (b *BatchRequest) isLong() bool {
 func (b *BatchRequest) command(keys *namespace) (*shard.Command, error) {
 	arena := make([]byte, 0, b.keyBytes(len(keys.prefix)))
 	var refused error // the first key that is empty or too long
-	fullKey := func(key []byte) []byte {
+	fullKey := func(keys *namespace, key []byte) []byte {
 		start := len(arena)
 		if refused == nil {
 			arena, refused = keys.appendKey(arena, key)
@@ -321,16 +331,19 @@ func (b *BatchRequest) command(keys *namespace) (*shard.Command, error) {
 			}
 			compare.Key, compare.End = span.Start, span.End
 		} else {
-			compare.Key = fullKey(x.Key)
+			compare.Key = fullKey(cmp.Or(x.keys, keys), x.Key)
 		}
 		cmd.Compares = append(cmd.Compares, compare)
 	}
 	for i, ops := range [...][]BatchOp{b.Then, b.Else} {
-		list := make([]shard.BatchOp, 0, len(ops))
+		list, offset := make([]shard.BatchOp, 0, len(ops)), uint16(0)
 		for i := range ops {
 			o := &ops[i]
 			op := shard.BatchOp{Kind: o.Kind, Value: o.Value, Lease: o.Lease, Reverse: o.Reverse, KeysOnly: o.KeysOnly}
-			op.Delta = o.Delta
+			if i > 0 && o.NextRevision {
+				offset++
+			}
+			op.Delta, op.Offset = o.Delta, offset
 			if o.Kind == shard.KindScan || o.Kind == shard.KindDeleteRange || o.Kind == shard.KindDeleteAll {
 				if o.Limit < 0 {
 					return nil, &shard.InvalidError{Field: "limit", Reason: "of a scan in a batch is negative"}
@@ -341,7 +354,7 @@ func (b *BatchRequest) command(keys *namespace) (*shard.Command, error) {
 				}
 				op.Key, op.End, op.Limit = span.Start, span.End, uint64(o.Limit)
 			} else {
-				op.Key = fullKey(o.Key)
+				op.Key = fullKey(keys, o.Key)
 			}
 			list = append(list, op)
 		}

@@ -122,7 +122,7 @@ func (c *Client) rehearse(ctx context.Context, b *BatchRequest) error {
 // listReader reads what a list returns if it is carried out right after a revision. It writes nothing.
 type listReader struct {
 	tx    *Tx     // has the state before the list, and the writes so far; it is never committed
-	lease LeaseID // of the puts that name none
+	lease LeaseID // of the puts and adds that name none
 	size  shard.BatchSize
 	wrote bool // the list changes a key
 
@@ -195,12 +195,17 @@ func (l *listReader) add(o *BatchOp, res *OpResult) error {
 	if err != nil && !errors.Is(err, ErrNotFound) {
 		return err
 	}
-	if res.Sum, err = shard.AddToCounter(o.Key, old.Value, err == nil, o.Delta); err != nil {
+	found := err == nil
+	if res.Sum, err = shard.AddToCounter(o.Key, old.Value, found, o.Delta); err != nil {
 		return err
 	}
 	res.Value, res.Revision, l.wrote = shard.FormatCounter(res.Sum), l.revision(), true
-	res.KeyMeta = old.AfterPut(res.Revision, old.Lease)
-	l.tx.writes.Set(o.Key, BatchOp{Kind: shard.KindPut, Key: o.Key, Value: res.Value, Lease: old.Lease})
+	lease := old.Lease
+	if !found {
+		lease = cmp.Or(o.Lease, l.lease)
+	}
+	res.KeyMeta = old.AfterPut(res.Revision, lease)
+	l.tx.writes.Set(o.Key, BatchOp{Kind: shard.KindPut, Key: o.Key, Value: res.Value, Lease: lease})
 	return nil
 }
 

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"bytes"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -73,18 +74,28 @@ func (c *Client) write(ctx context.Context, x *call, cmd *shard.Command, o callO
 	return c.do(ctx, x, cmd, &routing)
 }
 
-// attach gives the puts of a command a lease. The check of a delete refuses it.
+// attach gives the puts and adds of a command a lease. The check of a delete refuses it.
 func attach(cmd *shard.Command, lease LeaseID) {
 	if cmd.Kind != shard.KindBatch {
 		cmd.Lease = lease
 	}
-	for _, ops := range [...][]shard.BatchOp{cmd.Then, cmd.Else} {
-		for i := range ops {
-			if o := &ops[i]; o.Kind == shard.KindPut && o.Lease == 0 {
-				o.Lease = lease
-			}
+	for i := range cmd.Then {
+		if o := &cmd.Then[i]; o.StoresValue() && o.Lease == 0 {
+			o.Lease = lease
 		}
 	}
+	for i := range cmd.Else {
+		if o := &cmd.Else[i]; o.StoresValue() && o.Lease == 0 && !addsToPresentKey(o, cmd.Compares) {
+			o.Lease = lease
+		}
+	}
+}
+
+// addsToPresentKey reports whether an operation of Else is an add that cannot create its key. It needs no lease, and
+// thus neither one that is alive nor cluster version 16.
+func addsToPresentKey(o *shard.BatchOp, compares []shard.Compare) bool {
+	return o.Kind == shard.KindAdd && len(compares) == 1 &&
+		compares[0].Kind == shard.CompareAbsent && bytes.Equal(compares[0].Key, o.Key)
 }
 
 // do carries out one command and frees x.

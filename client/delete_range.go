@@ -32,7 +32,7 @@ func (c *Client) DeleteRange(ctx context.Context, start, end []byte, opts ...Cal
 
 func (c *Client) deleteRange(ctx context.Context, start, end []byte, opts []CallOption) (done DeleteRangeResult, err error) {
 	done.Next = start
-	o, err := collectOptions(takesRetries|takesProgress, opts)
+	o, err := collectOptions(takesRetries, opts)
 	if err != nil {
 		return done, err
 	}
@@ -42,9 +42,6 @@ func (c *Client) deleteRange(ctx context.Context, start, end []byte, opts []Call
 	small, err := c.deleteSmallRange(ctx, start, end, o, &done)
 	if err == nil && !small {
 		err = c.deleteLargeRange(ctx, start, end, o, &done)
-	}
-	if err == nil && o.progress != nil {
-		o.progress(done)
 	}
 	return done, err
 }

@@ -14,18 +14,16 @@ import (
 type CallOption func(*callOptions)
 
 type callOptions struct {
-	retries     *int
-	operation   *Operation
-	revision    *Revision
-	anyReplica  bool
-	stale       bool
-	keysOnly    bool
-	tentative   bool
-	at          *Revision
-	progress    func(DeleteRangeResult)
-	hasProgress bool
-	lease       LeaseID
-	ttl         *time.Duration
+	retries    *int
+	operation  *Operation
+	revision   *Revision
+	anyReplica bool
+	stale      bool
+	keysOnly   bool
+	tentative  bool
+	at         *Revision
+	lease      LeaseID
+	ttl        *time.Duration
 }
 
 // WithRetries replaces Options.MaxRetries for one write: how often it is sent again after an
@@ -56,11 +54,12 @@ func WithOperation(op Operation) CallOption {
 	return func(o *callOptions) { o.operation = &op }
 }
 
-// WithLease attaches the keys of Put, MultiPut, CompareAndSwap and Tx.Put to a lease: they are deleted when it ends. In
-// a Batch it applies to the puts that name no lease themselves. A later put with another lease, or with none, detaches
-// the key. If the lease has ended, the write fails with ErrLeaseNotFound and writes nothing. 0 is no lease.
+// WithLease attaches the keys of Put, MultiPut, CompareAndSwap and Tx.Put to a lease: they are deleted when it ends. Add
+// and Tx.Add attach a key if they create it. In a Batch it applies to the puts and adds that name no lease themselves. A
+// later put with another lease, or with none, detaches the key. If the lease has ended, the write fails with
+// ErrLeaseNotFound and writes nothing. 0 is no lease.
 //
-// Put and MultiPut refuse the lease of a key that was put WithTTL for any key that does not have it already.
+// Put, MultiPut and Add refuse the lease of a key that was put WithTTL for any key that does not have it already.
 //
 // For Grant it is the ID of the new lease.
 func WithLease(id LeaseID) CallOption {
@@ -109,11 +108,6 @@ func Tentative() CallOption {
 	return func(o *callOptions) { o.tentative = true }
 }
 
-// WithProgress makes DeleteRange call f once with its result, on the goroutine that called DeleteRange.
-func WithProgress(f func(DeleteRangeResult)) CallOption {
-	return func(o *callOptions) { o.progress, o.hasProgress = f, true }
-}
-
 // NewOperation returns an operation for one write. Its start revision is the newest one.
 // The operation can be repeated until that revision is older than the retention.
 func (c *Client) NewOperation(ctx context.Context) (_ Operation, err error) {
@@ -132,7 +126,6 @@ const (
 	takesOperation
 	takesRevision
 	takesAnyReplica
-	takesProgress
 	takesLease
 	takesTTL
 	takesStale
@@ -160,7 +153,7 @@ func applyOptions(taken int, opts []CallOption) (o callOptions, err error) {
 		option int
 		name   string
 	}{{o.retries != nil, takesRetries, "retries"}, {o.operation != nil, takesOperation, "operation"}, {o.revision != nil, takesRevision, "revision"},
-		{o.anyReplica, takesAnyReplica, "any replica"}, {o.hasProgress, takesProgress, "progress"}, {o.lease != 0, takesLease, "lease"},
+		{o.anyReplica, takesAnyReplica, "any replica"}, {o.lease != 0, takesLease, "lease"},
 		{o.stale, takesStale, "stale"}, {o.at != nil, takesReport, "reported revision"},
 		{o.keysOnly, takesKeysOnly, "without value"}, {o.tentative, takesTentative, "tentative"},
 		{o.ttl != nil, takesTTL, "time to live"}} {

@@ -29,9 +29,9 @@ import (
 	"github.com/kiloraft/kiloraft/shard/sharedlease"
 )
 
-// WithTTL makes the keys of Put, MultiPut, CompareAndSwap and Tx.Put expire. In a Batch it applies to the puts that
-// name no lease. The cluster deletes the keys, also if the program has ended. A later put replaces the time to live, or
-// removes it if it has none.
+// WithTTL makes the keys of Put, MultiPut, CompareAndSwap and Tx.Put expire, and those that Add and Tx.Add create. In a
+// Batch it applies to the puts and adds that name no lease. The cluster deletes the keys, also if the program has ended.
+// A later put replaces the time to live, or removes it if it has none.
 //
 // A key lives for at least ttl from the start of the call. It is due at most 2 s or 2 % of ttl later than ttl after the
 // call, whichever is more. Outages add to that as they do to any lease; see Grant. After a restore, or the

@@ -15,30 +15,40 @@ func (tx *Tx) Put(key, value []byte, opts ...CallOption) error {
 	if err := tx.check("put", key); err != nil {
 		return err
 	}
-	o, err := collectOptions(takesLease|takesTTL, opts)
+	w, err := withExpiry(PutOp(key, value), opts)
 	if err != nil {
 		return tx.fail(&OpError{Op: "put", Key: key, Err: err})
 	}
-	w := BatchOp{Kind: shard.KindPut, Key: key, Value: value, Lease: o.lease}
+	return tx.write("put", w)
+}
+
+// withExpiry returns a put or an add with the lease or the TTL of its options.
+func withExpiry(w BatchOp, opts []CallOption) (BatchOp, error) {
+	o, err := collectOptions(takesLease|takesTTL, opts)
+	w.Lease = o.lease
 	if o.ttl != nil {
 		w.ttl = *o.ttl
 	}
-	return tx.write("put", w)
+	return w, err
 }
 
 // Delete removes a key when the transaction commits, whether it has a value or not. It does not keep the slice.
 func (tx *Tx) Delete(key []byte) error { return tx.write("delete", DeleteOp(key)) }
 
-// Add adds delta to a counter when the transaction commits; see Client.Add. It does not keep the slice.
+// Add adds delta to a counter when the transaction commits; see Client.Add. It does not keep the slice. It takes
+// WithTTL or WithLease, which apply if the add creates the key.
 //
 // It reads nothing, so other writes of the counter are no conflict. A later read of the key sees delta added to the
 // value at the snapshot. It conflicts like any read, unless it is a snapshot read. If the key is not a counter, or the
 // sum is not an int64, that read or the commit fails with a CounterError.
-func (tx *Tx) Add(key []byte, delta int64) error {
+func (tx *Tx) Add(key []byte, delta int64, opts ...CallOption) error {
 	if err := tx.check("add", key); err != nil {
 		return err
 	}
-	w, err := tx.withEarlierWrite(AddOp(key, delta))
+	w, err := withExpiry(AddOp(key, delta), opts)
+	if err == nil {
+		w, err = tx.withEarlierWrite(w)
+	}
 	if err != nil {
 		return tx.fail(&OpError{Op: "add", Key: key, Err: err})
 	}
@@ -49,7 +59,7 @@ func (tx *Tx) Add(key []byte, delta int64) error {
 func (tx *Tx) withEarlierWrite(add BatchOp) (w BatchOp, err error) {
 	w, written := tx.writes.Get(add.Key)
 	switch {
-	case w.Kind == shard.KindAdd:
+	case w.Kind == shard.KindAdd: // only the first add can create the key
 		w.Delta, err = shard.AddToCounter(add.Key, shard.FormatCounter(w.Delta), true, add.Delta)
 		return w, err
 	case w.Kind == shard.KindPut: // it keeps its lease
@@ -57,7 +67,7 @@ func (tx *Tx) withEarlierWrite(add BatchOp) (w BatchOp, err error) {
 		w.Value = shard.FormatCounter(sum)
 		return w, err
 	case written || tx.isDeleted(add.Key):
-		return PutOp(add.Key, shard.FormatCounter(add.Delta)), nil
+		add.Kind, add.Value, add.Delta = shard.KindPut, shard.FormatCounter(add.Delta), 0
 	}
 	return add, nil
 }

@@ -169,7 +169,7 @@ func (f *leasedKeysSearch) readKeys() {
 func searchPasses(p *shard.Part, q *shard.LeaseRequest) bool {
 	matters := func(o shard.BatchOp) bool {
 		_, searched := slices.BinarySearch(q.IDs, o.Lease)
-		return searched || (!q.Ending && (o.Kind == shard.KindPut || o.Lease == 0))
+		return searched || (!q.Ending && (o.StoresValue() || o.Lease == 0))
 	}
 	return p.IsSweep() || !(slices.ContainsFunc(p.Prepare.Then, matters) || slices.ContainsFunc(p.Prepare.Else, matters))
 }

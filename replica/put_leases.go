@@ -41,7 +41,7 @@ func (s *Store) newPutLeases(c *shard.Command) *putLeases {
 	}
 	for _, ops := range [...][]shard.BatchOp{c.Then, c.Else} {
 		for i := range ops {
-			if o := &ops[i]; o.Kind == shard.KindPut && o.Lease != 0 {
+			if o := &ops[i]; o.StoresValue() && o.Lease != 0 {
 				l.keys = append(l.keys, shard.LeasedKey{Lease: o.Lease, Key: o.Key})
 			}
 		}
@@ -97,7 +97,7 @@ func (a *revisionAllocator) checkLeases() {
 	}
 	slices.Sort(ids)
 	ids = slices.Compact(ids)
-	last := a.first + shard.Revision(len(a.batch)) - 1
+	last := a.first + shard.Revision(revisionsOf(a.batch)) - 1
 	if a.r.store.cfg.LeasesKnownAlive(ids, last) || a.earlyChecksHold(last) {
 		a.leasesChecked(nil, nil)
 		return

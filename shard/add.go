@@ -7,8 +7,9 @@ import (
 	"strconv"
 )
 
-// KindAdd is an operation of a batch. It adds Delta to the counter at Key (AddToCounter), and writes the sum like a put
-// that keeps the key's lease. Its result is that of a get right after it.
+// KindAdd is an operation of a batch. It adds Delta to the counter at Key (AddToCounter), and writes the sum like a put.
+// A key that exists keeps its lease, or stays without one, and a new key gets the add's Lease. That must be alive in
+// both cases. The result is that of a get right after it.
 //
 // An add that fails ends its list, and the batch writes nothing in any shard. That is an outcome like a compare that does
 // not hold, and no refusal: it is decided at a revision, and later attempts of the operation find it. The result of such
@@ -61,6 +62,8 @@ func AddToCounter(key, value []byte, found bool, delta int64) (sum int64, err er
 
 // FormatCounter returns the value that an add stores for a sum.
 func FormatCounter(sum int64) []byte { return strconv.AppendInt(nil, sum, 10) }
+
+func (o *BatchOp) isAddWithLease() bool { return o.Kind == KindAdd && o.Lease != 0 }
 
 // HasAdd reports whether a batch, or a share of one, has an add in either list.
 func (c *Command) HasAdd() bool {

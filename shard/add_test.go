@@ -93,7 +93,7 @@ func TestBadAddsAreRefused(t *testing.T) {
 		"twice":              {add, add},
 		"after a put":        {{Kind: KindPut, Key: add.Key}, add},
 		"in a deleted range": {add, {Kind: KindDeleteAll, Key: []byte("\x02a"), End: []byte("\x02z")}},
-		"with a lease":       {{Kind: KindAdd, Key: add.Key, Lease: 5}},
+		"with a bad lease":   {{Kind: KindAdd, Key: add.Key, Lease: MaxLeaseID + 1}},
 		"to a system key":    {{Kind: KindAdd, Key: []byte("\x01k")}},
 	} {
 		if c := (Command{Kind: KindBatch, Then: ops}); RefusedInput(c.Check()) == NoInput {

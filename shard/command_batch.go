@@ -36,13 +36,16 @@ type Compare struct {
 
 // BatchOp is one operation of a batch. It sees what the operations before it have done.
 type BatchOp struct {
-	Kind  Kind   // KindPut, KindAdd, KindGet or a kind of delete; for a range KindScan, KindDeleteRange or KindDeleteAll
+	Kind Kind // KindPut, KindAdd, KindGet or a kind of delete; for a range KindScan, KindDeleteRange or KindDeleteAll
+	// Offset is how far the revision of a put or a delete is above the batch's first one (ordered_batch.go).
+	Offset uint16
+
 	Key   []byte // full key; the start of a range
 	End   []byte // of a range
 	Value []byte // KindPut
 	Delta int64  // KindAdd
 
-	Lease    LeaseID  // KindPut, KindDeleteLeased, KindDeleteAll
+	Lease    LeaseID  // KindPut, KindAdd, KindDeleteLeased, KindDeleteAll
 	Revision Revision // KindDeleteLeased, KindDeleteAll
 
 	// For KindScan:
@@ -91,6 +94,12 @@ const (
 	opKnown    = 1<<2 - 1
 )
 
+// These numbers stand in the place of an operation's Kind, and exist only in its encoding. No Kind may have them.
+const (
+	opOffset       = 66 // the Offset follows, and then the operation
+	opAddWithLease = 67 // KindAdd, followed by its Lease
+)
+
 func appendBatch(b []byte, c *Command) []byte {
 	b = codec.AppendUvarints(b, uint64(len(c.Compares)), uint64(len(c.Then)), uint64(len(c.Else)))
 	for i := range c.Compares {
@@ -118,13 +127,21 @@ func appendBatch(b []byte, c *Command) []byte {
 }
 
 func appendBatchOp(b []byte, o *BatchOp) []byte {
-	b = append(b, byte(o.Kind))
-	b = codec.AppendBytes(b, o.Key)
-	switch o.Kind {
+	if o.hasOffset() {
+		b = codec.AppendUvarints(append(b, byte(opOffset)), uint64(o.Offset))
+	}
+	kind := o.Kind
+	if o.isAddWithLease() {
+		kind = opAddWithLease
+	}
+	b = codec.AppendBytes(append(b, byte(kind)), o.Key)
+	switch kind {
 	case KindPut:
 		b = codec.AppendUvarints(codec.AppendBytes(b, o.Value), uint64(o.Lease))
 	case KindAdd:
 		b = codec.AppendUvarints(b, uint64(o.Delta))
+	case opAddWithLease:
+		b = codec.AppendUvarints(b, uint64(o.Delta), uint64(o.Lease))
 	case KindDeleteLeased:
 		b = codec.AppendUvarints(b, uint64(o.Lease), uint64(o.Revision))
 	case KindDeleteRange:
@@ -184,12 +201,19 @@ func (r *reader) batchOps(n uint64) []BatchOp {
 	ops := make([]BatchOp, n)
 	for i := range ops {
 		o := &ops[i]
-		o.Kind, o.Key = Kind(r.Byte()), r.Bytes()
+		if o.Kind = Kind(r.Byte()); o.Kind == opOffset {
+			o.Offset, o.Kind = r.offset(), Kind(r.Byte())
+		}
+		o.Key = r.Bytes()
 		switch o.Kind {
 		case KindPut:
 			o.Value, o.Lease = r.Bytes(), r.lease()
 		case KindAdd:
 			o.Delta = int64(r.Uvarint())
+		case opAddWithLease:
+			if o.Kind, o.Delta, o.Lease = KindAdd, int64(r.Uvarint()), r.lease(); o.Lease == 0 {
+				r.Fail("an add with lease 0")
+			}
 		case KindDeleteLeased:
 			o.Lease, o.Revision = r.lease(), r.revision()
 		case KindDelete, KindDeleteIfPresent, KindGet:
@@ -209,6 +233,14 @@ func (r *reader) batchOps(n uint64) []BatchOp {
 		}
 	}
 	return ops
+}
+
+func (r *reader) offset() uint16 {
+	offset := r.Uvarint()
+	if offset == 0 || offset >= BatchListMax {
+		r.Fail("offset %d in a batch", offset)
+	}
+	return uint16(offset)
 }
 
 // NewestCompared returns the newest revision of a compare that asks what was written since, or 0.
@@ -265,14 +297,21 @@ func (c *Command) checkBatch() error {
 				return err
 			}
 		}
-		if err := cmp.Or(checkWrites(ops), checkOwnGets(ops)); err != nil {
-			return err
-		}
+	}
+	if err := c.checkLists(); err != nil {
+		return err
 	}
 	if most := RequestBytesMax - batchOverhead; bytes > most {
 		return InputBatch.Invalidf("has %s bytes, the limit is %s", words.Count(bytes), words.Count(most))
 	}
 	return c.checkDeleteAll()
+}
+
+func (c *Command) checkLists() error {
+	if c.anyOp((*BatchOp).hasOffset) {
+		return c.checkOrdered()
+	}
+	return cmp.Or(checkWrites(c.Then), checkOwnGets(c.Then), checkWrites(c.Else), checkOwnGets(c.Else))
 }
 
 // The most bytes that the encoding of a batch adds to its keys and values: for each element,

@@ -24,7 +24,7 @@ func (m KeyMeta) AfterPut(revision Revision, lease LeaseID) KeyMeta {
 	return KeyMeta{CreateRevision: m.CreateRevision, Version: m.Version + 1, Lease: lease}
 }
 
-// PutLeases returns the leases that the puts of a batch name, in each list. A single put counts as Then.
+// PutLeases returns the leases that the puts and adds of a batch name, in each list. A single put counts as Then.
 func (c *Command) PutLeases() (then, otherwise []LeaseID) {
 	if c.Kind == KindPut && c.Lease != 0 {
 		return []LeaseID{c.Lease}, nil
@@ -34,7 +34,7 @@ func (c *Command) PutLeases() (then, otherwise []LeaseID) {
 
 func putLeases(ops []BatchOp) (leases []LeaseID) {
 	for i := range ops {
-		if o := &ops[i]; o.Kind == KindPut && o.Lease != 0 {
+		if o := &ops[i]; o.StoresValue() && o.Lease != 0 {
 			leases = append(leases, o.Lease)
 		}
 	}
@@ -53,8 +53,8 @@ func checkLeaseOf(kind Kind, lease LeaseID) error {
 		return &InvalidError{Field: "lease", Reason: "has an ID of more than 63 bits"}
 	case lease == 0 && kind == KindDeleteLeased:
 		return &InvalidError{Field: "lease", Reason: "is missing in a delete that depends on it"}
-	case lease != 0 && kind != KindPut && kind != KindDeleteLeased && kind != KindDeleteAll:
-		return &InvalidError{Field: "lease", Reason: "is set for an operation that is not a put"}
+	case lease != 0 && kind != KindPut && kind != KindAdd && kind != KindDeleteLeased && kind != KindDeleteAll:
+		return &InvalidError{Field: "lease", Reason: "is set for an operation that is not a put or an add"}
 	}
 	return nil
 }

@@ -64,8 +64,11 @@ func adds(t *testing.T, s *suite) {
 	s.expectValue(t, key, "0")
 
 	lease := s.grant(t)
-	if _, _, err := s.Add(s.ctx, key, 1, client.WithLease(lease)); !errors.As(err, new(*client.InvalidError)) {
+	if _, _, err := s.Add(s.ctx, key, 1, client.WithLease(lease)); err != nil {
 		t.Errorf("an add with a lease: %v", err)
+	}
+	if kv, err := s.Get(s.ctx, key); err != nil || kv.Lease != 0 {
+		t.Errorf("a key that existed has got the lease of an add: %+v, %v", kv, err)
 	}
 	if _, err := s.Put(s.ctx, key, []byte("1"), client.WithLease(lease)); err != nil {
 		t.Fatal(err)

@@ -366,13 +366,9 @@ func deleteRange(t *testing.T, s *suite) {
 		t.Fatal(errs)
 	}
 	start, end := s.key(fmt.Sprintf("%06d", 10)), s.key(fmt.Sprintf("%06d", n-10))
-	var steps []client.DeleteRangeResult
-	res, err := s.DeleteRange(s.ctx, start, end, client.WithProgress(func(r client.DeleteRangeResult) { steps = append(steps, r) }))
+	res, err := s.DeleteRange(s.ctx, start, end)
 	if err != nil || res.Deleted != n-20 || res.Revision == 0 || res.Next != nil {
 		t.Fatalf("%+v, %v", res, err)
-	}
-	if len(steps) == 0 || steps[len(steps)-1].Deleted != res.Deleted {
-		t.Errorf("progress %+v", steps)
 	}
 	for at, want := range map[client.Revision]int{res.Revision - 1: n, res.Revision: 20} {
 		if keys := count(t, s, client.ScanOptions{Start: s.prefix, End: s.end(), Revision: at}); keys != want {

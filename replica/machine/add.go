@@ -9,9 +9,10 @@ import (
 // add carries out an add. No other operation of the list writes its key. The write has the sum as its Value, so an
 // evaluation on the state before an earlier attempt finds the same sum again.
 //
-// The key keeps its lease, and nobody asks whether that is alive. The end of a lease deletes the keys that were attached
-// up to some revision (package lessor). If an add counted as attaching, a busy counter would outlive its lease. So the
-// write has the revision of the put that attached the key, and its version records that.
+// A new key gets the add's lease, as from a put. Any other key keeps its own, and nobody asks whether that is alive. The
+// end of a lease deletes the keys that were attached up to some revision (package lessor). If every add counted as
+// attaching, a busy counter would outlive its lease. So the write has the revision at which the key was attached, and
+// its version records that.
 func (l *batchList) add(o *shard.BatchOp, res *shard.Result) error {
 	v, err := l.m.valueVersionAt(o.Key, l.at)
 	if err != nil {
@@ -26,7 +27,9 @@ func (l *batchList) add(o *shard.BatchOp, res *shard.Result) error {
 		return nil
 	}
 	w := shard.BatchOp{Kind: shard.KindAdd, Key: o.Key, Value: shard.FormatCounter(sum), Lease: v.header.Lease}
-	if w.Lease != 0 {
+	if v.rev == 0 {
+		w.Lease = o.Lease
+	} else if w.Lease != 0 {
 		w.Revision = v.attachedAt()
 	}
 	l.writes = append(l.writes, w)

@@ -54,6 +54,29 @@ func TestCounterEndsWithItsLease(t *testing.T) {
 	}, func(t *testing.T, b *fixture) { expect(t, b, "c=1@10", 11, 5) })
 }
 
+func TestOnlyANewCounterGetsTheLeaseOfAnAdd(t *testing.T) {
+	leased := func(adds string, lease shard.LeaseID) shard.Command {
+		c := batch("", adds, "")
+		for i := range c.Then {
+			c.Then[i].Lease = lease
+		}
+		return c
+	}
+	end := func(name string, lease shard.LeaseID) shard.Command {
+		return shard.Command{Kind: shard.KindBatch,
+			Then: []shard.BatchOp{{Kind: shard.KindDeleteLeased, Key: key(name), Lease: lease, Revision: 6}}}
+	}
+	runSteps(t, []step{
+		{5, 1, put("d", "1"), "at 5"},
+		{6, 2, leased("c+1 d+1", 9), "at 6 holds [1 @6] [2 @6]"},
+		{7, 3, leased("c+1", 8), "at 7 holds [2 @7]"},
+		{8, 2, retry(leased("c+1 d+1", 9), 5), "at 6 holds [1 @6] [2 @6]"},
+		{8, 4, end("c", 8), "at 0 holds [ @0]"},
+		{9, 5, end("d", 9), "at 0 holds [ @0]"},
+		{10, 6, end("c", 9), "at 10 holds [ @10 count 1]"},
+	}, func(t *testing.T, b *fixture) { expect(t, b, "d=2@6", 10, 5) })
+}
+
 // If an add fails, here or in another shard, the transaction is decided and writes only its marker.
 func TestTransactionWhoseAddFails(t *testing.T) {
 	elsewhere := func(c shard.Command, fails shard.AddFails) shard.Command {

@@ -45,6 +45,11 @@
 // outside the group's turn, and the turn takes the outcomes from that (dry_run.go). So a turn reads only a few single
 // keys for an operation. Without a dry run the outcome is the same, and only takes longer.
 //
+// # Ordered batches
+//
+// A batch may take several consecutive revisions, from the one in its Header on (ordered.go). A shard's last revision
+// then rises to that of its own last write.
+//
 // # Restores
 //
 // A shard that was never written can be filled with rows that keep their revisions (restore.go). Only then do versions

@@ -360,7 +360,7 @@ func (m *Machine) executeEvaluated(b *storage.Batch, h *Header, c *shard.Command
 	if err != nil {
 		return raftgroup.Result{}, err
 	}
-	m.state.LastRevision = h.Revision
+	m.state.LastRevision = h.Revision + c.LastOffset()
 	return e.result(h.Revision), nil
 }
 
@@ -384,6 +384,10 @@ func (m *Machine) writeAll(b *storage.Batch, rev shard.Revision, op shard.OpID, 
 			return err
 		}
 		previous = append(previous, meta)
+	}
+	if n := len(writes); n > 0 && writes[n-1].Offset > 0 {
+		m.writeOrdered(b, rev, op, writes, previous)
+		return nil
 	}
 	for i := range writes {
 		m.write(b, rev, op, &writes[i], previous[i])

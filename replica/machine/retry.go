@@ -57,6 +57,9 @@ func (m *Machine) earlierResult(h *Header, c *shard.Command) (res raftgroup.Resu
 // which it wrote, and the number of keys, 0 if it wrote none. It looks at the keys of both
 // lists of a batch, because the earlier attempt may have executed either.
 func (m *Machine) findEarlierWrites(c *shard.Command) (rev shard.Revision, keys int, err error) {
+	if c.IsOrdered() {
+		return m.findEarlierOrdered(c)
+	}
 	// A large delete is always a transaction, which leaves a version at its anchor. Its ranges are too wide to look through.
 	if c.Kind == shard.KindPut || c.Kind == shard.KindDelete || c.DeletesAll() {
 		if rev, err = m.findOp(c.RoutingKey(), c.Op, c.StartRevision); rev != 0 {
@@ -102,7 +105,7 @@ func (m *Machine) wasWritten(c *shard.Command, e *effect, rev shard.Revision, ke
 		}
 	}
 	for i := range e.writes {
-		o := &e.writes[i]
+		o, rev := &e.writes[i], rev+shard.Revision(e.writes[i].Offset)
 		v, found, err := m.versionAt(o.Key, rev)
 		if err != nil {
 			return false, err

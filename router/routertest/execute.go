@@ -285,7 +285,7 @@ func (c *Cluster) runOperation(o *shard.BatchOp, revision shard.Revision) (res s
 	case shard.KindAdd:
 		v, ok := read(string(o.Key))
 		if !ok {
-			v = version{}
+			v = version{lease: o.Lease}
 		}
 		sum, err := shard.AddToCounter(o.Key, v.bytes, ok, o.Delta)
 		if err != nil {

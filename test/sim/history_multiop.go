@@ -189,14 +189,14 @@ func (h *History) batchOps(c *MultiOp, keys []string) (ops []*Op) {
 		case o.Kind == shard.KindPut:
 			o.Value = string(ran[i].Value)
 			if known {
-				o.Revision = res.Revision
+				o.Revision = res.Revision + shard.Revision(ran[i].Offset)
 			}
 		case !known:
 			continue // an undetermined delete that is in no log did not happen
 		case o.Kind == shard.KindAdd && e != nil:
 			o.Kind, o.Value, o.Revision = shard.KindPut, e.changes[o.Key].value, res.Revision
 		case o.Kind == shard.KindDelete:
-			o.Revision = res.Revision
+			o.Revision = res.Revision + shard.Revision(ran[i].Offset)
 		case o.Kind == shard.KindDeleteIfPresent && res.Results[i].Revision != 0:
 			o.Kind, o.Revision = shard.KindDelete, res.Revision
 		case o.Kind == shard.KindDeleteIfPresent:

@@ -139,10 +139,10 @@ func (m *model) batch(c *shard.Command, rev shard.Revision) modelResult {
 	}
 	for i := range ops {
 		o := &ops[i]
-		res := shard.Result{Revision: rev}
+		res, own := shard.Result{Revision: rev}, rev+shard.Revision(o.Offset)
 		switch o.Kind {
 		case shard.KindPut:
-			out.changes[string(o.Key)] = version{revision: rev, found: true, value: string(o.Value), meta: m.get(string(o.Key), rev-1).meta.AfterPut(rev, o.Lease)}
+			out.changes[string(o.Key)] = version{revision: own, found: true, value: string(o.Value), meta: m.get(string(o.Key), rev-1).meta.AfterPut(own, o.Lease)}
 		case shard.KindAdd:
 			if res = m.add(o, rev, &out); res.Revision == 0 {
 				return failedAdd(out.result.Found, ops, i, res)
@@ -151,7 +151,7 @@ func (m *model) batch(c *shard.Command, rev shard.Revision) modelResult {
 				res = shard.Result{Revision: rev}
 			}
 		case shard.KindDelete:
-			out.changes[string(o.Key)] = version{revision: rev}
+			out.changes[string(o.Key)] = version{revision: own}
 		case shard.KindDeleteAll:
 			m.deleteAll(o, rev, &out)
 		case shard.KindDeleteIfPresent:

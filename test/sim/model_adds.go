@@ -29,7 +29,9 @@ func (m *model) add(o *shard.BatchOp, rev shard.Revision, out *modelResult) shar
 		return shard.Result{Found: true, Value: []byte(before.value)}
 	}
 	sum := version{revision: rev, found: true, value: n.String(), meta: before.meta.AfterPut(rev, before.meta.Lease)}
-	if sum.meta.Lease != 0 {
+	if !before.found {
+		sum.meta.Lease = o.Lease
+	} else if sum.meta.Lease != 0 {
 		sum.attached = before.attachedAt()
 	}
 	out.changes[string(o.Key)] = sum

@@ -62,6 +62,8 @@ type Config struct {
 
 	// Adds lets the clients add to counters, besides their other operations.
 	Adds bool
+	// OrderedBatches lets the clients send batches that take several revisions.
+	OrderedBatches bool
 
 	// Relays lets the nodes connect through a third where a link is blocked.
 	Relays bool
@@ -315,7 +317,7 @@ func newRunOn(loop *Loop, cfg Config) (*run, error) {
 		workload.Keys, workload.ValueBytes = wideKeys, min(workload.ValueBytes, 300)
 		workload.Think = max(workload.Think, 200*time.Millisecond) // or few keys would keep their lease
 	}
-	workload.nodeWatches, workload.adds = cfg.NodeWatches, cfg.Adds
+	workload.nodeWatches, workload.adds, workload.ordered = cfg.NodeWatches, cfg.Adds, cfg.OrderedBatches
 	if workload.Watchers > 0 {
 		r.cluster.feedBytes = []int{0, 200, 4000}[r.loop.rand.IntN(3)]
 		r.cluster.net.eventsRefusedPerMille = []int{0, 0, 30}[r.loop.rand.IntN(3)]

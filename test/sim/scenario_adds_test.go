@@ -23,8 +23,14 @@ func TestAddScenarios(t *testing.T) {
 	runScripts(t, addScenarios)
 }
 
-// addsWhileShardsChange brings the counters into one shard and separates them again, while responses are lost.
 func addsWhileShardsChange(s *Script) {
+	mergeAndSplitAll(s)
+	adds := s.run.workload.Adds
+	s.Require(adds.Added > 20 && adds.Failed > 0, "adds: %+v", adds)
+}
+
+// mergeAndSplitAll brings the keys into one shard and separates them again, while responses are lost.
+func mergeAndSplitAll(s *Script) {
 	w, c := s.run.workload, s.run.cluster
 	s.Every(40*time.Millisecond, func() { s.run.nemesis.breakStreams() })
 	s.Sleep(2 * time.Second)
@@ -38,7 +44,7 @@ func addsWhileShardsChange(s *Script) {
 			s.Sleep(300 * time.Millisecond)
 		}
 	}
-	s.Require(len(borders) > 0 && w.Adds.Added > 20 && w.Adds.Failed > 0, "%d borders, adds: %+v", len(borders), w.Adds)
+	s.Require(len(borders) > 0, "there is only one shard")
 }
 
 // failedAddLosesItsLeader crashes the leader that has decided a large batch whose add fails. The other shards learn the

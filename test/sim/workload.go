@@ -42,7 +42,8 @@ type Workload struct {
 	RefusedFull                         int // because of a full disk
 	RevisionReads, Compacted            int // reads at a revision: answered, and refused as below the GC threshold
 
-	Adds AddCounts
+	Adds           AddCounts
+	OrderedBatches int // acknowledged ones that have written
 }
 
 // workloadClient is one client core and its operations in flight. Clients have different habits:
@@ -76,6 +77,7 @@ type WorkloadConfig struct {
 	LeaseInterval     time.Duration // longest pause between two commands of a client about leases; 0: no leases
 	Watchers          int           // of one client at a time
 	nodeWatches, adds bool          // see Config
+	ordered           bool          // see Config.OrderedBatches
 	// LargeDeleteInterval is the longest pause between two large deletes of any clients; 0: none.
 	LargeDeleteInterval time.Duration
 	// LongBatches is the number of batches with more than shard.BatchOpsMax elements.
@@ -174,6 +176,9 @@ func (wc *workloadClient) start() {
 	}
 	if wc.workload.cfg.adds {
 		wc.scheduleAdd()
+	}
+	if wc.workload.cfg.ordered {
+		wc.scheduleOrderedBatch()
 	}
 }
 

@@ -62,6 +62,9 @@ func (wc *workloadClient) randomAdd() shard.Command {
 		key := w.keys[i*len(w.keys)/counterKeys]
 		adds = append(adds, shard.BatchOp{Kind: shard.KindAdd, Key: key, Delta: l.rand.Int64N(2*deltaMax) - deltaMax})
 	}
+	if l.rand.IntN(4) == 0 {
+		adds[0].Lease = w.leases[l.rand.IntN(leaseSlots)]
+	}
 	key := adds[0].Key
 	_, isCounter := w.cluster.checker.writes.model.get(string(key), shard.MaxRevision).counter()
 	switch dice := l.rand.IntN(12); {

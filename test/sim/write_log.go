@@ -296,8 +296,10 @@ func (l *writeLog) addNoOp(write *loggedWrite, rev shard.Revision, c *shard.Comm
 
 // add applies a write to the model.
 func (l *writeLog) add(write *loggedWrite, c *shard.Command, changes map[string]version) error {
-	if err := l.recordRevision(write, write.revision); err != nil {
-		return err
+	for offset := range c.LastOffset() + 1 {
+		if err := l.recordRevision(write, write.revision+offset); err != nil {
+			return err
+		}
 	}
 	write.changes = changes
 	switch c.Kind {

@@ -60,7 +60,7 @@ func kvPutCommand(cc *cli.Context) *cobra.Command {
 	return cmd
 }
 
-// expiryOption returns the option of a put for --ttl or --lease.
+// expiryOption returns the option of a put or an add for --ttl or --lease.
 func expiryOption(cmd *cobra.Command, text string, lease client.LeaseID) (client.CallOption, error) {
 	if !cmd.Flags().Changed("ttl") {
 		return client.WithLease(lease), nil
