@@ -19,7 +19,7 @@ type Config struct {
 	Command string // that repeats the restore, without secrets; status shows it
 	TempDir string // for the events since the full backup, and the keys that puts create; "": os.TempDir
 	DryRun  bool   // read and check everything, and change nothing
-	// AllowTies lets puts create many keys at one revision, which is much faster. The waiters of a lock still differ.
+	// AllowTies chooses bulkload.OrderOfLocks for a target below cluster version 16.
 	AllowTies bool
 	// AllowUnprotected accepts what ErrUnprotected refuses.
 	AllowUnprotected bool

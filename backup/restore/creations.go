@@ -2,6 +2,7 @@ package restore
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"slices"
@@ -13,8 +14,8 @@ import (
 )
 
 // creations sorts entries by their create revision in the backup, in a temporary file. Locks, elections and queues
-// order their keys that way, and a put creates its key at the revision of its batch. So absent keys wait here, and are
-// then written one batch after the other. An interrupted restore has created the oldest, and goes on with the next.
+// order their keys that way. So absent keys wait here, and are then written one batch after the other. An interrupted
+// restore has created the oldest, and goes on with the next.
 //
 // It is not safe for concurrent use. The caller closes it.
 type creations struct {
@@ -62,13 +63,24 @@ func (c *creations) each(visit func(entry) error) error {
 	})
 }
 
-// eachBatch passes the entries to write, in batches whose keys may share a create revision.
-func (c *creations) eachBatch(allowTies bool, write func([]entry) error) error {
+// Batches that create keys cannot overlap in time. So with bulkload.OrderInBatch each is about as large as all the
+// batches that are under way in the rest of a restore.
+const (
+	orderedKeysMax  = batchesMax * batchKeysMax
+	orderedBytesMax = 4 * batchBytesMax
+)
+
+// eachBatch passes the entries to write, in batches for putsInOrder.
+func (c *creations) eachBatch(order bulkload.Order, write func([]entry) error) error {
+	keysMax, bytesMax := batchKeysMax, batchBytesMax
+	if order == bulkload.OrderInBatch {
+		keysMax, bytesMax = orderedKeysMax, orderedBytesMax
+	}
 	var batch []entry
 	var size int
 	err := c.each(func(e entry) error {
-		full := len(batch) == batchKeysMax || size+len(e.key)+len(e.value) > batchBytesMax
-		if len(batch) > 0 && (full || mustFollow(e, batch, allowTies)) {
+		full := len(batch) == keysMax || size+len(e.key)+len(e.value) > bytesMax
+		if len(batch) > 0 && (full || needsNextBatch(e, batch, order)) {
 			if err := write(batch); err != nil {
 				return err
 			}
@@ -83,11 +95,11 @@ func (c *creations) eachBatch(allowTies bool, write func([]entry) error) error {
 	return write(batch)
 }
 
-// mustFollow reports whether an entry needs a later revision than a batch. Two waiters of a lock that tie would both
-// find nobody before them.
-func mustFollow(e entry, batch []entry, allowTies bool) bool {
-	if !allowTies || e.lease == 0 {
-		return !allowTies && e.created != batch[0].created
+// needsNextBatch reports whether an entry needs a later revision than a batch can give it. Two waiters of a lock that
+// tie would both find nobody before them.
+func needsNextBatch(e entry, batch []entry, order bulkload.Order) bool {
+	if order != bulkload.OrderOfLocks || e.lease == 0 {
+		return order == bulkload.OrderByBatches && e.created != batch[0].created
 	}
 	waits := lockOf(e) != nil
 	return slices.ContainsFunc(batch, func(other entry) bool {
@@ -95,9 +107,15 @@ func mustFollow(e entry, batch []entry, allowTies bool) bool {
 	})
 }
 
-// noteCostOfOrder names the fast way if many keys are absent.
-func (c *Config) noteCostOfOrder(absent int64) {
-	if !c.AllowTies {
-		bulkload.NoteCostOfOrder(absent, c.Warn)
+// putsInOrder returns the puts of entries, which it may sort. If they create their keys, it keeps their order.
+func putsInOrder(entries []entry, order bulkload.Order) []client.BatchOp {
+	slices.SortStableFunc(entries, byCreation)
+	puts := make([]client.BatchOp, len(entries))
+	for i, e := range entries {
+		puts[i] = e.put()
+		puts[i].NextRevision = order == bulkload.OrderInBatch && i > 0 && e.revision == 0 && e.created != entries[i-1].created
 	}
+	return puts
 }
+
+func byCreation(a, b entry) int { return cmp.Compare(a.created, b.created) }

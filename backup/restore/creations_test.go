@@ -9,6 +9,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/backup/repository"
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/migrate/bulkload"
 	"github.com/kiloraft/kiloraft/test/kit/clustertest"
 )
 
@@ -79,12 +80,22 @@ func TestCreationsShareRevisionsOnlyOnRequestAndNeverWaiters(t *testing.T) {
 		e.created = client.Revision(i)
 		must(0, c.add(nil, e))
 	}
-	for strict, want := range map[bool]int{true: keys, false: 3 + (keys-9)/batchKeysMax + 1} {
+	for order, want := range map[bulkload.Order]int{
+		bulkload.OrderByBatches: keys,
+		bulkload.OrderOfLocks:   3 + (keys-9)/batchKeysMax + 1,
+		bulkload.OrderInBatch:   keys/orderedKeysMax + 1,
+	} {
 		batches, next := 0, client.Revision(1)
-		must(0, c.eachBatch(!strict, func(batch []entry) error {
+		must(0, c.eachBatch(order, func(batch []entry) error {
 			batches++
 			leases := 0
-			for _, e := range batch {
+			puts := putsInOrder(batch, order)
+			for i, e := range batch {
+				if puts[i].NextRevision {
+					leases = 0
+				} else if i > 0 && order != bulkload.OrderOfLocks {
+					t.Fatalf("%+v shares a revision", e)
+				}
 				if leases += int(min(e.lease, 1)); e.created != next || leases > 1 {
 					t.Fatalf("%+v in place %d, with %d leases", e, next, leases)
 				}
@@ -93,7 +104,7 @@ func TestCreationsShareRevisionsOnlyOnRequestAndNeverWaiters(t *testing.T) {
 			return nil
 		}))
 		if batches != want || next != keys+1 {
-			t.Errorf("strict %t: %d batches up to %d, want %d", strict, batches, next, want)
+			t.Errorf("order %d: %d batches up to %d, want %d", order, batches, next, want)
 		}
 	}
 }

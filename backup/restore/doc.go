@@ -26,7 +26,7 @@
 //   - An interrupted restore resumes at the revision that it began with, however the repository has grown, and whatever
 //     time "10m ago" is by then (point.go). Another request is refused, and leaves the record alone.
 //   - Puts create keys in the backup's order of create revisions. Keys come to share one only with
-//     Config.AllowTies, and the waiters of a lock never do (creations.go).
+//     bulkload.OrderOfLocks, and the waiters of a lock never do (creations.go).
 //   - The restored users and roles are those of the point. If the backup cannot tell them, nothing is changed until
 //     EverythingOptions.Users has a choice.
 //   - Everything and Replace serve no key of a backup with authentication before that is on (replace_users.go). Prefix

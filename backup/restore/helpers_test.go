@@ -55,7 +55,7 @@ func (s *site) put(key, value string, options ...client.CallOption) client.Revis
 	return must(s.root.Put(s.t.Context(), []byte(key), []byte(value), options...))
 }
 
-// fill puts count keys with a prefix, and values of 100 bytes. A restore takes a round trip for each of its batches.
+// fill puts count keys with a prefix, and values of 100 bytes.
 func (s *site) fill(prefix string, count int) {
 	puts := make([]client.BatchOp, count)
 	for i := range puts {

@@ -132,14 +132,17 @@ func (p *prefixRestore) write(ctx context.Context, plan *repository.Plan, foreig
 	}
 	p.writer = batchWriter{target: p.Target, overwrite: p.options.Overwrite, dryRun: p.DryRun, foreignLeases: foreignLeases, beforeWrite: p.beforeWrite}
 	p.writer.dropEndedLeases, p.writer.point = p.options.DropEndedLeases, plan.Revision
+	if p.writer.order, err = p.Target.ChooseOrder(ctx, p.AllowTies); err != nil {
+		return err
+	}
 	p.absent.dir = p.TempDir
 	defer p.absent.close()
 	if err := p.writeAll(ctx, reader.Keys); err != nil {
 		return err
 	}
-	p.noteCostOfOrder(p.absent.keys)
+	p.writer.order.NoteCost(p.absent.keys, p.Warn)
 	create := func(batch []entry) error { return p.writeBatch(ctx, batch, Counts{}, p.sizeOf(batch...)) }
-	if err := p.absent.eachBatch(p.AllowTies, create); err != nil {
+	if err := p.absent.eachBatch(p.writer.order, create); err != nil {
 		return err
 	}
 	p.warnOfEnded(p.result.LeaseEnded, foreignLeases)

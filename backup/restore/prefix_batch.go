@@ -5,7 +5,6 @@ package restore
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -67,6 +66,7 @@ type found struct {
 // batchWriter writes batches. It is safe for concurrent use.
 type batchWriter struct {
 	target            bulkload.Target
+	order             bulkload.Order
 	overwrite, dryRun bool
 	dropEndedLeases   bool
 	point             client.Revision             // that is restored
@@ -82,7 +82,7 @@ func (w *batchWriter) write(ctx context.Context, entries []entry, counts *Counts
 			held, err = w.commit(ctx, entries)
 		}
 		switch {
-		case shard.RefusedInput(err) == shard.InputBatch && len(entries) > 1: // its keys lie in too many shards
+		case shard.RefusedInput(err) == shard.InputBatch && len(entries) > 1: // it is too large
 			return w.writeHalves(ctx, entries, counts)
 		case err != nil:
 			return err
@@ -105,7 +105,7 @@ func (w *batchWriter) write(ctx context.Context, entries []entry, counts *Counts
 }
 
 func (w *batchWriter) writeHalves(ctx context.Context, entries []entry, counts *Counts) error {
-	slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Compare(a.created, b.created) })
+	slices.SortStableFunc(entries, byCreation)
 	for half := range slices.Chunk(entries, (len(entries)+1)/2) {
 		if err := w.write(ctx, half, counts); err != nil {
 			return err
@@ -204,13 +204,12 @@ func (w *batchWriter) commit(ctx context.Context, entries []entry) (held bool, e
 	if err := w.beforeWrite(ctx); err != nil {
 		return false, err
 	}
-	request := client.BatchRequest{Compares: make([]client.Compare, len(entries)), Then: make([]client.BatchOp, len(entries))}
+	request := client.BatchRequest{Compares: make([]client.Compare, len(entries)), Then: putsInOrder(entries, w.order)}
 	for i, e := range entries {
 		request.Compares[i] = client.Compare{Key: e.key, If: client.IfAbsent()}
 		if e.revision != 0 {
 			request.Compares[i].If = client.IfRevision(e.revision)
 		}
-		request.Then[i] = e.put()
 	}
 	err = w.target.Repeat(ctx, func(ctx context.Context) error {
 		result, err := w.target.Client.Batch(ctx, request)

@@ -74,6 +74,7 @@ type replacement struct {
 	pinning bulkload.PinPlan
 	reader  *repository.Reader
 	leases  *leaseSet
+	order   bulkload.Order
 	total   int64           // bytes, an estimate
 	advance client.Revision // to which the cluster's revision is raised; 0: it stays
 	result  ReplaceResult
@@ -177,7 +178,10 @@ func (r *replacement) compare(ctx context.Context) (err error) {
 	if r.result.KeyChanges, err = pass.run(ctx); err != nil {
 		return err
 	}
-	r.noteCostOfOrder(pass.absent.keys)
+	if r.order, err = r.Target.ChooseOrder(ctx, r.AllowTies); err != nil {
+		return err
+	}
+	r.order.NoteCost(pass.absent.keys, r.Warn)
 	if pass.requeued > 0 {
 		r.Warn(fmt.Sprintf("warning: to restore the order of locks and elections, %s will be deleted and re-created; "+
 			"stop their clients first", words.Plural(pass.requeued, "key")))

@@ -78,7 +78,7 @@ func (p *keyPass) run(ctx context.Context) (KeyChanges, error) {
 		err = p.writeConcurrently(ctx, p.requeueWaiters)
 	}
 	if err == nil && !p.dryRun {
-		err = p.absent.eachBatch(p.AllowTies, func(batch []entry) error { return p.create(ctx, batch) })
+		err = p.absent.eachBatch(p.order, func(batch []entry) error { return p.create(ctx, batch) })
 	}
 	return p.found, err
 }
@@ -111,15 +111,13 @@ func (p *keyPass) walk(ctx context.Context) error {
 }
 
 func (p *keyPass) create(ctx context.Context, batch []entry) error {
-	ops := make([]client.BatchOp, len(batch))
-	for i, e := range batch {
-		ops[i] = e.put()
+	for _, e := range batch {
 		p.report(e)
 	}
 	if err := p.keepRecord(ctx); err != nil {
 		return err
 	}
-	return p.commit(ctx, ops)
+	return p.commit(ctx, putsInOrder(batch, p.order))
 }
 
 // report advances the progress by one key.

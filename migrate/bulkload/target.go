@@ -14,6 +14,7 @@ import (
 	"github.com/kiloraft/kiloraft/api/describe/upgrade"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/network/retry"
 	"github.com/kiloraft/kiloraft/shard"
@@ -86,20 +87,14 @@ func Call[Q, R any](ctx context.Context, t Target, method func(context.Context, 
 
 // CheckVersion is upgrade.RequireOldest for the target. Call it once, before anything else.
 func (t Target) CheckVersion(ctx context.Context, subject string) error {
-	listed, err := Call(ctx, t, t.Cluster.ListNodes, &pb.ListNodesRequest{})
+	version, err := t.clusterVersion(ctx)
 	if err != nil {
 		return err
 	}
-	return upgrade.RequireOldest(subject, upgrade.Of(listed.Nodes).Cluster)
+	return upgrade.RequireOldest(subject, version)
 }
 
-// slowOrderKeys is the number of keys from which creating them one by one takes long enough to say so.
-const slowOrderKeys = 10_000
-
-// NoteCostOfOrder names the fast way if puts are about to create many keys, each in a round trip of its own.
-func NoteCostOfOrder(keys int64, note func(string)) {
-	if keys >= slowOrderKeys {
-		note(fmt.Sprintf("creating %s one revision at a time to preserve their order; if no queue depends on that "+
-			"order, --strict-order=false is much faster", words.Plural(keys, "key")))
-	}
+func (t Target) clusterVersion(ctx context.Context) (clusterversion.State, error) {
+	listed, err := Call(ctx, t, t.Cluster.ListNodes, &pb.ListNodesRequest{})
+	return upgrade.Of(listed.GetNodes()).Cluster, err
 }

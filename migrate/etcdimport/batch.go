@@ -1,10 +1,12 @@
 package etcdimport
 
 // Batches are written one after the other, so the order of the source is never inverted. One batch for each revision of the source
-// would be too slow to catch up. So groups share a batch, and thereby a revision, unless that hides something:
+// would be too slow to catch up. So groups share a batch, in which each has a revision of its own (bulkload.OrderInBatch).
+//
+// Below cluster version 16 a batch has one revision. Groups then share it unless that hides something:
 //
 //   - Keys that were created at different revisions must not tie. Queues and locks order their keys that way.
-//   - With Config.AllowTies that holds only for keys with different leases. Two waiters of a lock would both find
+//   - With bulkload.OrderOfLocks that holds only for keys with different leases. Two waiters of a lock would both find
 //     nobody before them.
 //   - A put must not replace the delete of its key. The key would keep its old create revision.
 
@@ -17,6 +19,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/migrate/bulkload"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -51,14 +54,14 @@ type batch struct {
 }
 
 // accepts reports whether a group may share the batch.
-func (b *batch) accepts(g group, allowTies bool) bool {
+func (b *batch) accepts(g group, order bulkload.Order) bool {
 	size := b.bytes
 	for _, w := range g {
 		size += len(w.op.Key) + len(w.op.Value)
 		otherLease := len(b.leases) > 1 || len(b.leases) == 1 && !b.leases[w.op.Lease]
 		later := w.created != 0 && b.created != 0 && w.created != b.created
-		mustFollow := !allowTies || (w.op.Lease != 0 && otherLease)
-		if (later && mustFollow) || b.deleted[string(w.op.Key)] {
+		mustFollow := order == bulkload.OrderByBatches || (w.op.Lease != 0 && otherLease)
+		if order != bulkload.OrderInBatch && ((later && mustFollow) || b.deleted[string(w.op.Key)]) {
 			return false
 		}
 	}
@@ -96,7 +99,7 @@ func (m *importer) add(ctx context.Context, g group) error {
 			return err
 		}
 	}
-	if !m.batch.accepts(g, m.AllowTies) {
+	if !m.batch.accepts(g, m.order) {
 		if err := m.flush(ctx); err != nil {
 			return err
 		}
@@ -114,7 +117,7 @@ func (m *importer) flush(ctx context.Context) error {
 // write writes groups as one batch. If the target refuses that for its operations, bytes or shards, it writes two halves. A group
 // is divided last.
 func (m *importer) write(ctx context.Context, groups []group) error {
-	ops := lastOps(groups)
+	ops := operations(groups, m.order)
 	if len(ops) == 0 {
 		return nil
 	}
@@ -147,6 +150,22 @@ func (m *importer) commit(ctx context.Context, ops []client.BatchOp) error {
 		_, err = m.Target.Client.Batch(ctx, client.BatchRequest{Then: ops}, client.WithOperation(op))
 		return err
 	})
+}
+
+// operations returns the writes of groups as those of one batch. The keys of a copy are a group each. Those that the
+// source has created at one revision share one here, too.
+func operations(groups []group, order bulkload.Order) (ops []client.BatchOp) {
+	if order != bulkload.OrderInBatch {
+		return lastOps(groups)
+	}
+	var created int64 // by the write before
+	for _, g := range groups {
+		for i, w := range g {
+			w.op.NextRevision = i == 0 && (w.created == 0 || w.created != created)
+			ops, created = append(ops, w.op), w.created
+		}
+	}
+	return ops
 }
 
 // lastOps returns the last operation on each key.

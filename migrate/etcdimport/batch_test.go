@@ -3,11 +3,13 @@ package etcdimport
 // Package test/etcd/migration runs whole imports against etcd itself.
 
 import (
+	"strings"
 	"testing"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/migrate/bulkload"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -36,8 +38,32 @@ func TestWhatSharesABatch(t *testing.T) {
 	} {
 		var b batch
 		b.add(c.first)
-		if got := b.accepts(group{c.next}, !c.strict); got != c.shares {
+		order := map[bool]bulkload.Order{true: bulkload.OrderByBatches, false: bulkload.OrderOfLocks}[c.strict]
+		if got := b.accepts(group{c.next}, order); got != c.shares {
 			t.Errorf("%s: %v", name, got)
 		}
+		if got := b.accepts(group{c.next}, bulkload.OrderInBatch); got == strings.HasPrefix(name, "too many") {
+			t.Errorf("%s, with several revisions: %v", name, got)
+		}
+	}
+}
+
+func TestEachRevisionOfTheSourceGetsOne(t *testing.T) {
+	put := func(key string, created int64) write {
+		return putOf(&mvccpb.KeyValue{Key: []byte(key), CreateRevision: created}, created != 0)
+	}
+	groups := []group{
+		{put("a", 5)}, {put("b", 5)}, {put("c", 6)}, // of a copy
+		{put("a", 0), put("d", 7)}, {put("a", 0)}, {{op: client.DeleteOp([]byte("a"))}}, {put("a", 10)},
+	}
+	got := ""
+	for _, o := range operations(groups, bulkload.OrderInBatch) {
+		if o.NextRevision {
+			got += " "
+		}
+		got += string(o.Key)
+	}
+	if want := " ab c ad a a a"; got != want {
+		t.Errorf("the revisions have %q, want %q", got, want)
 	}
 }

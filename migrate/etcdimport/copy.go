@@ -19,7 +19,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/spool"
-	"github.com/kiloraft/kiloraft/migrate/bulkload"
 )
 
 // plan has the writes of a copy. The key of a put is its create revision, that of a delete 0.
@@ -151,8 +150,8 @@ func (m *importer) prepareTarget(ctx context.Context, revision int64) error {
 
 func (m *importer) writePlan(ctx context.Context, p *plan) error {
 	m.batch = batch{}
-	if !m.AllowTies && m.result.SourceRevision == 0 {
-		bulkload.NoteCostOfOrder(m.result.Keys, m.Warn)
+	if m.result.SourceRevision == 0 {
+		m.order.NoteCost(m.result.Keys, m.Warn)
 	}
 	var done int64
 	err := p.Visit(func(r *spool.Record) error {

@@ -29,7 +29,7 @@
 //   - A load serves the keys of one revision of the source, all of them or none. It resumes only with the very keys that it began with.
 //     Only Config.Replace ends it without them.
 //   - A key that the source protects by authentication is never served without it, unless Config.SkipUsers is set.
-//   - A key that was created before another one has a smaller create revision in the target. With Config.AllowTies it
+//   - A key that was created before another one has a smaller create revision in the target. With bulkload.OrderOfLocks it
 //     may have the same one, unless the keys have different leases: locks and elections order their waiters that way.
 //   - In step 4 a revision of the source is written atomically, if one batch can hold it.
 //   - A lease is revoked in the target only after it has ended in the source. If it ends in another way, the import fails.

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/migrate/bulkload"
 	"github.com/kiloraft/kiloraft/network/retry"
 )
 
@@ -29,7 +30,7 @@ const (
 	pollInterval = time.Second
 	// copiesMax bounds the copies in a row after which the import does not catch up.
 	copiesMax = 5
-	// While at most exactEventsMax events wait, each write of a key is repeated, so its version stays that of the source. Beyond that
+	// Below cluster version 16 each write of a key is repeated only while at most exactEventsMax events wait. Beyond that
 	// the writes of a key may share a batch and count as one: a round trip for each could not keep up with etcd.
 	exactEventsMax = 100
 	// Bounds of the responses of a watch that wait. A larger one waits alone.
@@ -70,6 +71,8 @@ type follower struct {
 	etcd   *running
 	finish <-chan struct{}
 	copies int // since the import was last caught up
+
+	wasBehind bool
 
 	// For checkHistory:
 	log     LogPosition // at the beginning
@@ -169,7 +172,11 @@ func (f *follower) catchUp(ctx context.Context, events *feed) error {
 			return fmt.Errorf("%w: its watch is silent after revision %d of %d", errUnavailable, f.result.SourceRevision, newest)
 		}
 		if time.Since(began) > pollInterval {
-			phase = CatchingUp
+			if f.order == bulkload.OrderByBatches && !f.wasBehind {
+				f.Warn("etcd's writes are ahead, because keys are created one at a time; start over if the import does not " +
+					"catch up: " + bulkload.FasterOrder)
+			}
+			phase, f.wasBehind = CatchingUp, true
 			f.Progress(Progress{Phase: phase, Done: min(f.result.SourceRevision, newest), Total: newest})
 		}
 	}
@@ -252,7 +259,7 @@ func (f *follower) writeEvents(ctx context.Context, events []*mvccpb.Event) erro
 		if i+1 < len(events) && events[i+1].Kv.ModRevision == e.Kv.ModRevision {
 			continue
 		}
-		if len(events) <= exactEventsMax && f.batch.overlaps(g) {
+		if f.order != bulkload.OrderInBatch && len(events) <= exactEventsMax && f.batch.overlaps(g) {
 			if err := f.flush(ctx); err != nil {
 				return err
 			}

@@ -43,7 +43,7 @@ type Config struct {
 	SkipUsers       bool // copy no users and roles, and leave authentication as it is
 	SkipV2Keys      bool // import a source that has keys of the API v2, without these
 	SkipUnsupported bool // warn of an ErrUnsupported, and leave the key out
-	AllowTies       bool // keys that are created one after the other may share a batch, and thereby a create revision
+	AllowTies       bool // chooses bulkload.OrderOfLocks for a target below cluster version 16
 
 	// QuietPeriod is for how long a running source must have had no write of a client before the import ends.
 	QuietPeriod time.Duration
@@ -124,6 +124,7 @@ type importer struct {
 	source source
 	leases *leases
 	users  users
+	order  bulkload.Order
 	batch  batch
 	result Result
 
@@ -137,6 +138,11 @@ func run(ctx context.Context, cfg Config, s source, transfer func(*importer, con
 	if err := m.Target.CheckVersion(ctx, "an import"); err != nil {
 		return m.result, err
 	}
+	order, err := m.Target.ChooseOrder(ctx, cfg.AllowTies)
+	if err != nil {
+		return m.result, err
+	}
+	m.order = order
 	if err := m.chooseWay(ctx); err != nil {
 		return m.result, err
 	}
@@ -149,7 +155,7 @@ func run(ctx context.Context, cfg Config, s source, transfer func(*importer, con
 	m.warnOfLessTolerance(ctx)
 	m.leases = startLeases(ctx, cfg.Target, s)
 	defer m.leases.stop()
-	err := transfer(m, ctx)
+	err = transfer(m, ctx)
 	if err == nil && !m.endsWithLoad() {
 		err = m.finish(ctx)
 	}

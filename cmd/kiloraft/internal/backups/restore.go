@@ -98,8 +98,8 @@ func restoreCommand(cc *cli.Context) *cobra.Command {
 	f := r.cmd.Flags()
 	addTempDirFlag(cc, r.cmd, &r.tempDir)
 	f.BoolVar(&r.strictOrder, "strict-order", true,
-		"preserve the creation order of keys with --prefix and --replace; --strict-order=false is much faster, but "+
-			"lets successive keys share a create revision")
+		"preserve the creation order of keys; only below cluster version 16, where that is slow, does "+
+			"--strict-order=false let successive keys share a create revision")
 	f.BoolVar(&r.allowUnprotected, "allow-unprotected", false,
 		"with --prefix or --replace, let a cluster without authentication serve keys that were protected by it")
 	f.BoolVar(&r.skipPins, "skip-pins", false,

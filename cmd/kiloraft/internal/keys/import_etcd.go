@@ -41,9 +41,8 @@ type etcdImport struct {
 	walDir                              string
 	skipHashCheck, skipWAL, strictOrder bool
 
-	meter     *cli.Meter
-	caughtUp  atomic.Bool // at some time
-	wasBehind bool
+	meter    *cli.Meter
+	caughtUp atomic.Bool // at some time
 }
 
 func importEtcdCommand(cc *cli.Context) *cobra.Command {
@@ -123,8 +122,8 @@ func importEtcdCommand(cc *cli.Context) *cobra.Command {
 	f.BoolVar(&m.config.SkipUsers, "skip-users", false,
 		"do not import users and roles; Kiloraft's users, roles and authentication status remain unchanged")
 	f.BoolVar(&m.strictOrder, "strict-order", true,
-		"preserve the creation order of keys that are written by puts; --strict-order=false is much faster, but lets "+
-			"successive keys share a create revision")
+		"preserve the creation order of keys; only below cluster version 16, where that is slow, does "+
+			"--strict-order=false let successive keys share a create revision")
 	return cmd
 }
 
@@ -293,11 +292,6 @@ func (m *etcdImport) show(p etcdimport.Progress) {
 	case p.Phase == etcdimport.AwaitingQuiet:
 		m.meter.Show(output.ProgressUpdate{Text: "waiting until etcd has had no write for " + quietPeriod.String()})
 	case p.Phase == etcdimport.CatchingUp:
-		if m.strictOrder && !m.wasBehind {
-			m.meter.Say("etcd's writes are ahead; if the import does not catch up, and no queue depends on the order " +
-				"in which keys were created, start over with --strict-order=false")
-		}
-		m.wasBehind = true
 		m.meter.Show(output.ProgressUpdate{Text: "catching up; " + words.Plural(total-done, "revision") + " behind"})
 	case !m.once && !m.caughtUp.Swap(true):
 		m.meter.Say("caught up with etcd at revision " + words.Count(done) + ", and following it")
