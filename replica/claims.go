@@ -32,6 +32,9 @@ const (
 	claimAgeMax      = 100 * time.Millisecond // besides the round trips of a commit
 )
 
+// commitTimeMax is how long an attempt of a transaction takes at most, unless it waits for something.
+func (s *Store) commitTimeMax() time.Duration { return claimAgeMax + s.cfg.RoundTrip.Times(4) }
+
 // claimKeys claims the keys that the attempt writes, and calls next. If the attempt has a rival, it waits instead.
 func (t *transaction) claimKeys(next func()) {
 	b, s := &t.batch, t.w.r.store
@@ -50,7 +53,7 @@ func (t *transaction) claimKeys(next func()) {
 		x.mu.Unlock()
 		return
 	}
-	t.claim = &claim{expiresAt: now + claimAgeMax + s.cfg.RoundTrip.Times(4)}
+	t.claim = &claim{expiresAt: now + s.commitTimeMax()}
 	for i := range b.Then {
 		if o := &b.Then[i]; o.IsWrite() && o.End == nil {
 			x.byKey[string(o.Key)] = t.claim

@@ -80,7 +80,8 @@
 // (evaluate.go).
 //
 // The leader screens the compares of a batch before it holds a key or takes a revision (screen.go). Transactions that
-// contend for keys across shards wait for each other at their coordinators (claims.go).
+// contend for keys across shards wait for each other at their coordinators (claims.go). Transactions starve no
+// other write (precedence.go) and no read (read_blocked.go).
 //
 // # A large delete
 //

@@ -13,6 +13,10 @@ const (
 	drainInterval = 20 * time.Millisecond
 )
 
+// drainTimeMax is how long new transactions are held up while those that have begun are ending. A part that lasts longer
+// probably belongs to a shard without a quorum.
+func (s *Store) drainTimeMax() time.Duration { return drainWaitMax + s.cfg.RoundTrip.Times(6) }
+
 // withoutTransactions proposes a split or a freeze once the shard has no part and no decision: the state of a transaction belongs to
 // one shard. Meanwhile no transaction begins here. A sweep may take long, and is not waited for. The caller has set changeInFlight.
 //
@@ -20,7 +24,7 @@ const (
 func (r *Replica) withoutTransactions(propose func(ended func(error)), done func(error)) {
 	e := r.store.cfg.Env
 	r.draining.Store(true)
-	began, waitMax := e.Now(), drainWaitMax+r.store.cfg.RoundTrip.Times(6)
+	began, waitMax := e.Now(), r.store.drainTimeMax()
 	var try func()
 	ended := func(err error) {
 		var notReady *shard.NotReadyError

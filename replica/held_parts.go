@@ -72,6 +72,7 @@ func (r *Replica) heldParts() (held []HeldPart) {
 // addPartStats adds the parts and sweeps that this node's leaders hold, and the operations that wait for them.
 func (s *Store) addPartStats(stats *Stats) {
 	for _, r := range s.replicas.all() {
+		stats.Precedences += int64(r.blocked.precedenceCount.Load())
 		if r.parts.Load() == nil || !r.leadership.Load().Leading {
 			continue
 		}

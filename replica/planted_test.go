@@ -95,6 +95,7 @@ func TestPlantedBugsFailTheirTests(t *testing.T) {
 		{Bug: planted.ScanWaitsForPageOnly, Test: TestPagedScanAcrossAPart},
 		{Bug: planted.SnapshotWithoutParts, Test: TestSnapshotCarriesParts},
 		{Bug: planted.DigestPassesParts, Test: TestDigestAmidParts},
+		{Bug: planted.RevisionChosenEarly, Test: TestReadEndsBesideAStreamOfParts},
 		{Bug: planted.NobodyGivesWay, Test: TestTransactionsInACircle},
 		{Bug: planted.StaleScan, Test: TestSearchAnswersForClosedShardsOnly},
 

@@ -24,7 +24,7 @@ package replica
 //	writeArrived ----> writePreparing   a transaction over several shards (transaction.go)
 //	    v                  |
 //	write.enter <----------+
-//	    |       <----> writeBlocked     a part of a transaction holds one of its keys (blocked.go)
+//	    |       <----> writeBlocked     a part of a transaction, or a precedence, has one of its keys (blocked.go)
 //	    |       <----> writeConfirming  the oracle is on this node, and no voucher confirms it (arrival.go)
 //	    v
 //	writeWaiting <---> writePostponed   it is guarded, and an earlier write without an outcome has its key (guard.go)

@@ -43,7 +43,7 @@ func ReadAttemptID(r *codec.Reader) AttemptID {
 // Transaction is what a command says of the transaction that it belongs to.
 type Transaction struct {
 	Attempt AttemptID
-	// Age is the first attempt of the transaction. Of two transactions that meet, the one with the
+	// Age is the same for all attempts of the transaction. Of two transactions that meet, the one with the
 	// lower Age is older and waits; the other one gives way. KindPrepare and KindDecide have it.
 	Age AttemptID
 

@@ -172,6 +172,10 @@ const (
 	SplitWithDecisions          Bug = "shard with decisions is split"
 	GCThresholdPassesParts      Bug = "GC threshold passes a part"
 	DigestPassesParts           Bug = "digest covers what a part may still write"
+	PreparesOvertake            Bug = "fair-overtaken: prepares ignore the precedence of a write"
+	PrecedenceNeverLapses       Bug = "fair-no-lapse: a write keeps its precedence behind a part without a quorum"
+	ScanMeetsNewParts           Bug = "fair-scan: a scan waits for new parts in each try"
+	RevisionChosenEarly         Bug = "fair-early: a read chooses its revision before its first parts have ended"
 	NobodyGivesWay              Bug = "transactions wait for each other whatever their age"
 	SweepAborted                Bug = "sweep-aborted: a late answer ends a sweep"
 	CursorIgnored               Bug = "cursor-ignored: a repeated step is applied"
@@ -438,6 +442,7 @@ func Bugs() []Bug {
 		NobodyResigns, AllResign, UnsupportedLeaderStays, NobodySlow, AllSlow, LaggardTakesOver,
 		ResolveBelowLastRevision, ResolveOfReadsForgotten, PartReadsNotBlocked, PartsIgnoredAtApply, DecideIgnoresParts, FenceIgnored, FenceNotCopied, DecisionForgottenEarly, NoMarkerForDecision, DecideWithoutLookup, PrepareWithoutLookup, PartsEndedUndetermined, AttemptIDKept, PrepareEvaluatedAnew, ReadsIgnoreParts, ReadsAtRevisionIgnoreParts, FollowersIgnoreParts, PartsNotedAfterView, ScanWaitsForPageOnly, SnapshotWithoutParts, SplitWithParts, SplitWithDecisions, GCThresholdPassesParts, DigestPassesParts, NobodyGivesWay,
 		DirectoryNotCleaned,
+		PreparesOvertake, PrecedenceNeverLapses, ScanMeetsNewParts, RevisionChosenEarly,
 		AddWraps, AddRepeatedOnLatest, AddDropsLease, AddAttachesKey, FailedAddKeepsWrites, FailedAddOfPartIgnored,
 		PartWritesBesideFailedAdd, FenceOmitsFailedAdd, AddFailsInIdleList, LargeRetryOmitsFailedAdd, AddsConflict, AddUnread,
 		PinIgnoresZones, PinBlocksRepair, PinBlocksDrain, PinnedLeaderBalanced, PinBoundaryMerged, PinFillsDisk,
