@@ -58,7 +58,7 @@ func (p *Plan) surplusAtOnce(need *voterNeed) int {
 
 // removeSurplusVoter demotes one or two voters of a shard that has more than its replication factor.
 func (p *Plan) removeSurplusVoter(s *Shard, need *voterNeed) (Step, bool) {
-	if !p.hasSurplus(need) || p.whySurplusStays(s) != "" {
+	if !p.hasSurplus(need) || p.whySurplusStays(s, need) != "" {
 		return Step{}, false
 	}
 	stay := voters(&s.Descriptor)
@@ -74,15 +74,22 @@ func (p *Plan) removeSurplusVoter(s *Shard, need *voterNeed) (Step, bool) {
 }
 
 // whySurplusStays returns why no surplus voter is removed now, or "". While a voter is silent or lags, the shard
-// may need every other one.
-func (p *Plan) whySurplusStays(s *Shard) string {
+// may need every other one. A drained node may stop at any time: five voters can do without two, and three cannot.
+func (p *Plan) whySurplusStays(s *Shard, need *voterNeed) string {
 	if p.paused {
 		return "placement is paused"
 	}
+	drained := 0
 	for _, r := range voters(&s.Descriptor) {
-		switch {
-		case !p.isLive(r.Node):
+		if !p.isLive(r.Node) {
 			return p.blockedText(r)
+		}
+		if p.node(r.Node).state == shard.Draining {
+			drained++
+		}
+		switch {
+		case drained > minority(need.wanted):
+			return fmt.Sprintf("waiting for the voter on node %d, which is draining", r.Node)
 		case r.Node != s.Leader && !s.caughtUp(r.ID):
 			return fmt.Sprintf("waiting until the voter on node %d has caught up", r.Node)
 		}
@@ -115,7 +122,7 @@ func (p *Plan) explainSurplus(s *Shard, need *voterNeed) string {
 	if p.surplusAtOnce(need) > 1 {
 		doing = "removing two at a time"
 	}
-	doing = cmp.Or(p.whySurplusStays(s), doing)
+	doing = cmp.Or(p.whySurplusStays(s, need), doing)
 	return fmt.Sprintf("has %d voters and needs %d (%s): %s", need.kept, need.wanted, reason, doing)
 }
 

@@ -82,7 +82,7 @@ func (p *Plan) keepOdd(s *Shard, n *voterNeed) {
 			least = r
 		}
 	}
-	if d.ID != shard.MetaID && p.isLive(least.Node) && p.whySurplusStays(s) != "" {
+	if d.ID != shard.MetaID && p.isLive(least.Node) && p.whySurplusStays(s, n) != "" {
 		return // another voter lags, so the shard may need this one
 	}
 	n.demoted = append(n.demoted, *least)
