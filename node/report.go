@@ -255,7 +255,10 @@ func (n *Node) addMetrics(info *pb.NodeInfo, engine *diskFigures) {
 	for _, g := range n.gauges(engine, host, peers, &replicas) {
 		info.Gauges[g.Name] = g.Value
 	}
-	info.ExpiringCertificates, info.ExpiringClients = n.cfg.ExpiringCertificates(), n.cfg.ExpiringClients()
+	info.ExpiringCertificates = n.cfg.ExpiringCertificates()
+	if n.gate().IsActive(clusterversion.V16) {
+		info.ExpiringClients = n.cfg.ExpiringClients()
+	}
 	info.Counters["process_cpu_seconds_total"] = n.cfg.ProcessorTime().Used
 }
 
