@@ -24,7 +24,8 @@ type Options struct {
 	// ends. A scan makes a request for each page. It may take hours while the cluster answers,
 	// and the caller may pause between its rows. The time includes the wait for a request that
 	// calls share, and a call ends with its first request that times out. There is no limit on
-	// the wait for a lock's holder, or for the next event of a watch.
+	// the wait for a lock's holder, or for the next event of a watch. A watch from now may wait
+	// three seconds for an unavailable shard, and then opens.
 	Timeout time.Duration
 
 	// CertsDir is a folder of certificates as `kiloraft cert` makes it: ca.crt and those of

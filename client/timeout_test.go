@@ -108,7 +108,7 @@ func TestEveryCallEndsInTimeAndNamesTheCause(t *testing.T) {
 		{"no quorum", (*faultyCluster).loseQuorum, "needs a quorum", ""},
 		{"no leaders", (*faultyCluster).loseLeaders, "has no known leader", ""},
 		{"no answers", func(f *faultyCluster) { f.hung.Store(true) }, "", ""},
-		{"no watches", func(*faultyCluster) {}, "busy", "Watch History"},
+		{"no watches", func(*faultyCluster) {}, "busy", "History"},
 		{"only the meta shard", func(f *faultyCluster) {
 			f.refuse(func(cmd *shard.Command) error {
 				if cmd.System() {
@@ -116,7 +116,7 @@ func TestEveryCallEndsInTimeAndNamesTheCause(t *testing.T) {
 				}
 				return shard.ErrUnavailable
 			})
-		}, "no majority", "Put Transact Scan Watch History Session.Lock Lock.Unlock"},
+		}, "no majority", "Put Transact Scan History Session.Lock Lock.Unlock"},
 		{"no answers to puts", func(f *faultyCluster) {
 			f.refuse(func(cmd *shard.Command) error {
 				if cmd.Kind == shard.KindPut {

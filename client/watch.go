@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/kiloraft/kiloraft/router"
@@ -21,8 +20,8 @@ type WatchOptions struct {
 	// An older one works if the keys are known not to have changed since, and nobody has called Compact above it. No
 	// event below a revision of Compact is delivered. To follow a scan or an earlier watch, pass its revision plus one.
 	//
-	// 0 means from now: every write that a read after Watch has returned can lack, whichever client reads, and none that
-	// was acknowledged before Watch was called.
+	// 0 means from now: every write that a read after Watch has returned can lack, whichever client reads. The watch has
+	// no write that was acknowledged before Watch was called, unless a shard of its range is unavailable.
 	From Revision
 
 	Previous  bool // events have the value that they replace
@@ -107,56 +106,62 @@ type watchAnswer struct {
 // The watcher delivers every event once, in the one order of all writes, whichever shards hold the keys. It goes on by
 // itself after splits, merges, moves, elections and lost connections. While a shard of the range has no majority, it waits.
 //
-// With a From of 0, Watch returns when the writes that precede the watch are visible to reads. It waits at most three
-// seconds for a shard that is unavailable, and does not fail because of one unless Options.Timeout is shorter.
+// With a From of 0, Watch returns when the writes that precede the watch are visible to reads. An unavailable shard
+// does not make it fail. The first watch that meets such a shard waits three seconds, even if Options.Timeout is
+// shorter. Later ones return at once, and begin up to 33 seconds in the past; see Watcher.From.
 func (c *Client) Watch(ctx context.Context, o WatchOptions) (_ *Watcher, err error) {
 	inner, report := c.observe(ctx, "Watch")
 	defer report.end(&err)
+	w := &Watcher{client: c, interval: o.ProgressInterval}
 	options, err := o.routerOptions(c.keys)
-	if err == nil && o.From == 0 {
-		options.After, err = inner.newestRevision(ctx)
-	}
-	w := &Watcher{client: c, interval: o.ProgressInterval, from: options.After + 1}
-	if err == nil {
+	switch {
+	case err != nil: // it is wrapped below
+	case o.From == 0:
+		w.watch, err = inner.watchFromNow(ctx, &options)
+	default:
 		w.watch, err = c.router.Watch(options)
-	}
-	if err == nil && o.From == 0 {
-		err = inner.awaitStart(ctx, w.watch, &options)
 	}
 	if err != nil {
 		return nil, &OpError{Op: "watch", Key: o.Key, Err: err}
 	}
+	w.from = options.After + 1
 	w.ctx, w.cancel = context.WithCancelCause(ctx)
 	// A function after w.ctx would give that context a map and a channel, which are a tenth of a watch's memory.
 	w.stop = context.AfterFunc(ctx, func() { w.watch.Cancel(context.Cause(ctx)) })
 	return w, nil
 }
 
-// awaitStart waits until no read can lack a write that precedes a new watch. After an error the watch has ended.
-func (c *Client) awaitStart(ctx context.Context, watch *router.Watch, o *router.WatchOptions) error {
-	var expired <-chan time.Time
-	if c.timeout < router.WatchStartWaitMax {
-		expired = c.expired()
+// watchFromNow sets o.After, and returns the watch when no read can lack a write that precedes it.
+func (c *Client) watchFromNow(ctx context.Context, o *router.WatchOptions) (*router.Watch, error) {
+	revisions, err := c.askRevisions(ctx)
+	if err != nil {
+		return nil, err
 	}
-	closed, cause := make(chan error, 1), context.DeadlineExceeded
-	cancel := c.router.AwaitClosed(o.Span, o.After, func(err error) { closed <- err })
-	select {
-	case err := <-closed:
-		// A node of 0.14.0 refuses the wait if the revision is older than the retention. Its write is then long over.
-		if err != nil && !errors.Is(err, ErrCompacted) {
+	o.After = revisions.Newest
+	watch, err := c.router.Watch(*o) // its subscriptions protect readers that do not wait for this call
+	if err != nil {
+		return nil, err
+	}
+	start := make(chan Revision, 1)
+	options := router.WatchStartOptions{Span: o.Span, Revisions: revisions}
+	cancel := c.router.AwaitWatchStart(options, func(after Revision, err error) {
+		if err != nil {
 			watch.Cancel(err) // Next reports it, as for any other From
 		}
-		return nil
-	case <-time.After(router.WatchStartWaitMax):
-		cancel(cause)
-		return nil
-	case <-expired: // to begin this early could lose a write
+		start <- after
+	})
+	select {
+	case o.After = <-start:
 	case <-ctx.Done():
-		cause = ctx.Err()
+		cancel(ctx.Err())
+		watch.Cancel(ctx.Err())
+		return nil, c.gaveUp(o.Span, ctx.Err())
 	}
-	cancel(cause)
-	watch.Cancel(cause)
-	return c.gaveUp(o.Span, cause)
+	if o.After == revisions.Newest {
+		return watch, nil
+	}
+	watch.Cancel(ErrClosed)
+	return c.router.Watch(*o)
 }
 
 func (w *Watcher) end(cause error) {

@@ -26,11 +26,18 @@ func TestWatchFromNowBeginsWithoutAnUnavailableShard(t *testing.T) {
 			return p, cmd.Kind == shard.KindWatch
 		}
 		o := Options{Endpoints: []string{cluster.AddressOf(1)}, Dialer: &routertest.Direct{Cluster: cluster}}
+		o.Timeout = time.Second
 		c, err := Open(t.Context(), o)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer c.Close()
+
+		brief, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if _, err := c.Watch(brief, WatchOptions{}); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("with a deadline: %v", err)
+		}
 
 		began := time.Now()
 		w, err := c.Watch(t.Context(), WatchOptions{})
@@ -44,10 +51,13 @@ func TestWatchFromNowBeginsWithoutAnUnavailableShard(t *testing.T) {
 			}
 		})
 
-		brief, cancel := context.WithTimeout(t.Context(), time.Second)
-		defer cancel()
-		if _, err := c.Watch(brief, WatchOptions{}); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("with a deadline: %v", err)
+		if _, err := c.Put(t.Context(), []byte("k"), nil); err != nil {
+			t.Fatal(err)
+		}
+		again := time.Now()
+		later, err := c.Watch(t.Context(), WatchOptions{})
+		if err != nil || time.Since(again) > 100*time.Millisecond || later.From() != w.From() {
+			t.Fatalf("the second watch after %v: %+v, %v", time.Since(again), later, err)
 		}
 		if w, err := c.Watch(t.Context(), WatchOptions{Key: denied[1:]}); err != nil {
 			t.Errorf("without the permission: %v", err)

@@ -3,9 +3,13 @@ package replica
 // A read of the latest state normally ignores the writes that are on their way. But a watch may have begun after the
 // revision of such a write. Whoever opens the watch and then reads would get the write from neither.
 //
-// So while a write is on its way that a new subscription leaves out, reads of the subscription's keys wait for it. No
-// other read waits. The Go client and the etcd API also wait before they confirm a watch (router.AwaitClosed). This
-// rule serves those who read sooner, such as a script that has started `kiloraft watch` in the background.
+// The Go client and the etcd API therefore wait for such writes before they confirm a watch (router/watch_start.go).
+// A leader has two rules for when they cannot, and no other read waits:
+//
+//   - While a write is on its way that a new subscription leaves out, reads of the subscription's keys wait for it.
+//     This serves those who read before the watch is confirmed, such as a script that has started `kiloraft watch` in
+//     the background.
+//   - No read overtakes a stuck write of its keys (stuck_writes.go). This serves a watch that cannot reach the leader.
 
 import (
 	"bytes"
@@ -41,15 +45,22 @@ func (a *revisionAllocator) endWatchStartLocked() {
 	}
 }
 
-// confirmLatest confirms a read of the latest state, after the writes that a watch of its keys leaves out.
+// confirmLatest confirms a read of the latest state, after the writes that a watch of its keys may leave out.
 func (rd *read) confirmLatest() {
 	a := &rd.r.allocator
+	awaited, err := a.meetStuckWrites(rd)
 	if start := a.watchStart.Load(); start != nil && mayRead(&rd.command, start.span) {
-		rd.watchedAfter = start.after
-		a.awaitWrites(rd)
-		return
+		awaited = max(awaited, start.after)
 	}
-	rd.confirm()
+	switch {
+	case err != nil:
+		rd.fail(err)
+	case awaited != 0:
+		rd.watchedAfter = awaited
+		a.awaitWrites(rd)
+	default:
+		rd.confirm()
+	}
 }
 
 // awaitedRevision returns the revision up to which the read waits for the leader's writes.

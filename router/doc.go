@@ -95,7 +95,7 @@
 //     sent again: package replica/lessor recognizes them.
 //
 // Reads have no effect and are simply sent again. So are the subscriptions of a watch (watch.go,
-// watch_merge.go, bundle.go, watch_fragment.go, watch_coalesce.go, watch_loan.go, watch_ask.go).
+// watch_merge.go, bundle.go, watch_fragment.go, watch_coalesce.go, watch_loan.go, watch_ask.go, watch_start.go).
 //
 // # Overload
 //

@@ -130,6 +130,7 @@ type Router struct {
 	rateQueues  rateQueues  // of those that wait for a rate
 	finished    []*Request  // completed at the end of the turn
 	watchesDue  []*Watch    // served at the end of the turn
+	outage      outage
 	setbacks    [setbacksMax]setback
 	window      requestWindow
 	directory   directory

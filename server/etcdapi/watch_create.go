@@ -121,7 +121,7 @@ func (s *watchStream) openWatcher(q *pb.WatchCreateRequest, keys keySpan, n int6
 	case resumed:
 		return newResumedWatcher(m, after+1, s.known.Newest), nil
 	case q.StartRevision == 0:
-		s.held.barriers = append(s.held.barriers, m.barrier(s.known.Newest, openerOf(s.client)))
+		s.holdStart(m, keys)
 	}
 	return m, nil
 }
@@ -167,7 +167,9 @@ func (s *watchStream) add(q *pb.WatchCreateRequest, opened watcher) {
 	}
 	s.watches[w.id] = w
 	rpc.RecordOf(s.ctx).OpenWatch(w.id, q.Key)
-	s.answer(s.known.Newest, &pb.WatchResponse{WatchId: w.id, Created: true})
+	created := &pb.WatchResponse{WatchId: w.id, Created: true}
+	s.held.noteCreated(w, created)
+	s.answer(s.known.Newest, created)
 	switch {
 	case w.start == 0:
 		w.closed = s.known.Newest

@@ -93,7 +93,7 @@ type watchGroup struct {
 	reopens bool            // the source has failed, and another one will be tried
 	closed  client.Revision // of the source, or the revision whose fragments it drops; without one, of any member
 	asked   client.Revision // the source reports when it is closed up to this
-	start   startBarrier    // of the member that has begun last, of those from now
+	start   *startBarrier   // of the member that has begun last, of those from now
 	behind  *catchUpQueue   // nil until a member has had no room to catch up
 }
 

@@ -4,8 +4,10 @@ package etcdapi
 // on its way. A read through this API waits for that write, but a native read does not. So a client that watches and
 // then reads natively would get the write from neither.
 //
-// The stream therefore holds "created" back until the watched keys are closed up to the watch's start, as
-// client.Client.Watch does. The watch has joined its group by then, and the stream's other watches go on.
+// The stream therefore holds "created" back until the router has chosen the watch's start, as client.Client.Watch does
+// (router/watch_start.go). The watch has joined its group by then, and the stream's other watches go on. If the router
+// chooses an earlier revision, the watch is set back to it, and "created" names that one: a client that resumes there
+// misses nothing. etcd does the same on a member that lags.
 //
 // The members of a group share a barrier if no revision was allocated between their starts. A watch with a start
 // revision, which is all that Kubernetes opens, needs none.
@@ -13,90 +15,146 @@ package etcdapi
 import (
 	"context"
 	"errors"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
+	"github.com/kiloraft/kiloraft/shard"
 )
 
-// startBarrier opens when no read can lack a write of a group's keys up to a revision, or after
-// router.WatchStartWaitMax.
+// startBarrier opens when the watches of a group that were asked for at a revision may begin.
 type startBarrier struct {
 	revision client.Revision
 	opened   <-chan struct{}
+	after    client.Revision // is their start; it is set before the barrier opens
 }
 
-// barrier returns a channel that is closed when the member's client may be told of a watch from now.
-func (m *groupMember) barrier(after client.Revision, open watchOpener) <-chan struct{} {
+// serves reports whether a watch that is asked for at a revision may share the barrier, which may be nil. An earlier
+// start is not passed on, because the shard may have recovered since.
+func (b *startBarrier) serves(revision client.Revision) bool {
+	if b == nil || b.revision < revision {
+		return false
+	}
+	select {
+	case <-b.opened:
+		return b.after == b.revision
+	default:
+		return true
+	}
+}
+
+// startConfig is what a barrier needs.
+type startConfig struct {
+	span      shard.Span
+	revisions client.Revisions
+	open      watchOpener
+	await     func(router.WatchStartOptions, func(client.Revision, error)) (cancel func(error)) // AwaitWatchStart
+}
+
+// barrier returns the barrier of a new member that watches from now.
+func (m *groupMember) barrier(cfg startConfig) *startBarrier {
 	g := m.group
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.start.revision < after {
-		if m.own == nil { // it was admitted without its shards, and thousands like it may begin at once
-			open = meteredOpener(open, m.memory)
-		}
-		g.start = startBarrier{after, g.key.awaitClosed(after, m.own == nil, open)}
+	if !g.start.serves(cfg.revisions.Newest) {
+		g.start = m.newBarrierLocked(cfg)
 	}
-	return g.start.opened
+	return g.start
 }
 
-// meteredOpener opens watchers that count as events of a stream, and fail rather than evict one.
-func meteredOpener(open watchOpener, memory *admission.EvictableReservation) watchOpener {
-	return func(ctx context.Context, o client.WatchOptions) (clientWatcher, error) {
-		unreserved := 0
-		o.IdleMeter = func(bytes int) error {
-			if unreserved += bytes; bytes > 0 && memory.Budget().IsNearlyFull(bytes) {
-				return errNoRoomToShare
-			}
-			_ = memory.ReserveTransient(unreserved) // the barrier outlasts the stream, for the other members
-			unreserved = 0
-			return nil
-		}
-		return open(ctx, o)
-	}
-}
-
-// awaitClosed asks for progress with a watcher that selects no events and begins one revision earlier
-// (router.AwaitClosed).
+// newBarrierLocked asks the router for the member's start.
 //
 // Some readers cannot wait for "created", such as a script that has started `etcdctl watch` in the background. Leaders
 // let those wait, but only if a subscription tells them of the watch's start (replica/watch_start.go). A member
-// that reads the group's source has none, so a second watcher stands in for it.
-func (k watchGroupKey) awaitClosed(revision client.Revision, standIn bool, open watchOpener) <-chan struct{} {
-	ctx, cancel := context.WithTimeout(context.Background(), router.WatchStartWaitMax) // its end closes the watchers
-	k.previous, k.noPuts, k.noDeletes = false, true, true
-	if standIn {
-		_, _ = open(ctx, k.options(revision, watchBufferBytesMin, nil)) // it fails only if the next one does
+// that reads the group's source has none, so a watcher that selects no events stands in for it.
+func (m *groupMember) newBarrierLocked(cfg startConfig) *startBarrier {
+	ctx, open := context.WithCancel(context.Background()) // its end closes the watcher that stands in
+	b := &startBarrier{revision: cfg.revisions.Newest, opened: ctx.Done()}
+	options, standsIn := router.WatchStartOptions{Span: cfg.span, Revisions: cfg.revisions}, m.own == nil
+	if standsIn { // the member was admitted without its shards, and thousands like it may begin at once
+		key := m.group.key
+		key.previous, key.noPuts, key.noDeletes = false, true, true
+		standIn := key.options(b.revision, watchBufferBytesMin, nil)
+		standIn.IdleMeter, options.IdleMeter = barrierMeter(m.memory), barrierMeter(m.memory)
+		_, _ = cfg.open(ctx, standIn) // it fails only if the barrier does
 	}
-	w, err := open(ctx, k.options(revision-1, watchBufferBytesMin, nil))
-	finish := func(_ client.WatchResponse, err error) {
-		// After a refusal, only time protects a member that would not notice it. A node of 0.14.0 also refuses a
-		// revision that is older than the retention, but the write of that one is long over.
-		if err == nil || !standIn || errors.Is(err, client.ErrClosed) || errors.Is(err, client.ErrCompacted) {
-			cancel()
+	cfg.await(options, func(after client.Revision, err error) {
+		b.after = after
+		if err == nil || !standsIn || errors.Is(err, client.ErrClosed) {
+			open()
+			return
 		}
+		// The member would not notice the refusal, so it waits until its start is old enough without a barrier.
+		time.AfterFunc(router.WatchStartWaitMax, open)
+	})
+	return b
+}
+
+// barrierMeter counts a watcher as events of a stream, and fails rather than evict one.
+func barrierMeter(memory *admission.EvictableReservation) func(bytes int) error {
+	unreserved := 0
+	return func(bytes int) error {
+		if unreserved += bytes; bytes > 0 && memory.Budget().IsNearlyFull(bytes) {
+			return errNoRoomToShare
+		}
+		_ = memory.ReserveTransient(unreserved) // the barrier outlasts the stream, for the other members
+		unreserved = 0
+		return nil
 	}
-	if err != nil {
-		finish(client.WatchResponse{}, err)
-		return ctx.Done()
-	}
-	w.RequestProgressTo(revision)
-	w.NextFunc(finish)
-	return ctx.Done()
+}
+
+// rewind sets a member back that has delivered nothing. It then catches up like a watch with a start revision.
+func (m *groupMember) rewind(after client.Revision) {
+	m.group.mu.Lock()
+	defer m.group.mu.Unlock()
+	m.closeOwnLocked()
+	m.position = after
 }
 
 // heldAnswers keeps the responses to a stream's requests in order while some wait for barriers.
 type heldAnswers struct {
-	barriers  []<-chan struct{} // none: nothing is held
+	starts    []heldStart // none: nothing is held
 	responses []*pb.WatchResponse
 	watches   []*watch // are read when their "created" was sent
 }
 
+// heldStart is a watch from now that waits for its barrier.
+type heldStart struct {
+	*startBarrier
+	member *groupMember
+	// Set by noteCreated:
+	watch   *watch
+	created *pb.WatchResponse
+}
+
+// holdStart holds the answers from the "created" of a new member on.
+func (s *watchStream) holdStart(m *groupMember, keys keySpan) {
+	barrier := m.barrier(startConfig{span: keys.full(), revisions: s.known,
+		open: openerOf(s.client), await: s.client.Router().AwaitWatchStart})
+	s.held.starts = append(s.held.starts, heldStart{startBarrier: barrier, member: m})
+}
+
+// noteCreated completes the last start, if it is that of w.
+func (h *heldAnswers) noteCreated(w *watch, created *pb.WatchResponse) {
+	if n := len(h.starts); n > 0 && w.watcher == watcher(h.starts[n-1].member) {
+		h.starts[n-1].watch, h.starts[n-1].created = w, created
+	}
+}
+
+// adoptStart is called when the barrier has opened.
+func (h heldStart) adoptStart() {
+	if h.after < h.watch.closed {
+		h.member.rewind(h.after)
+		h.watch.closed, h.created.Header.Revision = h.after, int64(h.after)
+	}
+}
+
 // answer sends the response to a request, unless answers are held.
 func (s *watchStream) answer(revision client.Revision, res *pb.WatchResponse) {
-	if len(s.held.barriers) == 0 {
+	if len(s.held.starts) == 0 {
 		s.send(revision, res)
 		return
 	}
@@ -106,7 +164,7 @@ func (s *watchStream) answer(revision client.Revision, res *pb.WatchResponse) {
 
 // begin reads a new watch, unless answers are held.
 func (s *watchStream) begin(w *watch) {
-	if len(s.held.barriers) == 0 {
+	if len(s.held.starts) == 0 {
 		s.next(w)
 		return
 	}
@@ -117,14 +175,15 @@ func (s *watchStream) begin(w *watch) {
 func (s *watchStream) releaseAnswers() {
 	held := s.held
 	s.held = heldAnswers{}
-	for len(held.barriers) > 0 {
+	for len(held.starts) > 0 {
 		select {
 		case <-s.ctx.Done():
 			return
 		case <-s.deliveries.Ready():
 			s.serveDeliveries()
-		case <-held.barriers[0]:
-			held.barriers = held.barriers[1:]
+		case <-held.starts[0].opened:
+			held.starts[0].adoptStart()
+			held.starts = held.starts[1:]
 		}
 	}
 	for _, res := range held.responses {

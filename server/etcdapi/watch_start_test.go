@@ -1,7 +1,6 @@
 package etcdapi
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -16,82 +15,120 @@ import (
 	"github.com/kiloraft/kiloraft/router"
 )
 
-func isOpen(barrier <-chan struct{}) bool {
+func isOpen(b *startBarrier) bool {
 	select {
-	case <-barrier:
+	case <-b.opened:
 		return true
 	default:
 		return false
 	}
 }
 
+// startTest plays the router that chooses the starts of a shareTest's watches.
+type startTest struct {
+	*shareTest
+	asked []func(client.Revision, error)
+}
+
+func (x *startTest) joinNow() (*memberReader, *startBarrier) {
+	r := x.join(x.newest)
+	cfg := startConfig{revisions: client.Revisions{Newest: x.newest}, open: x.open, await: x.await}
+	return r, r.watcher.(*groupMember).barrier(cfg)
+}
+
+func (x *startTest) barrier() *startBarrier {
+	_, b := x.joinNow()
+	return b
+}
+
+func (x *startTest) await(o router.WatchStartOptions, done func(client.Revision, error)) func(error) {
+	if o.IdleMeter != nil {
+		if err := o.IdleMeter(x.watcherBytes); err != nil {
+			done(o.Revisions.Newest, err)
+			return nil
+		}
+	}
+	x.asked = append(x.asked, done)
+	return nil
+}
+
 func TestMembersShareABarrier(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		x := newShareTest(t)
-		var opened []*clusterWatcher
-		open := func(_ context.Context, o client.WatchOptions) (clientWatcher, error) {
-			if !o.NoPuts || !o.NoDeletes {
-				t.Error("a barrier selects events")
-			}
-			opened = append(opened, &clusterWatcher{x: x, position: o.From - 1})
-			return opened[len(opened)-1], nil
-		}
-		join := func() <-chan struct{} { return x.join(x.newest).watcher.(*groupMember).barrier(x.newest, open) }
-
-		first := join()
+		x := startTest{shareTest: newShareTest(t)}
+		first := x.barrier()
 		for range 100 {
-			join()
+			x.barrier()
 		}
-		if len(opened) != 1 || opened[0].position != 9 || opened[0].wanted != 10 || isOpen(join()) {
-			t.Fatalf("%d watchers, the first is %+v", len(opened), opened[0])
+		if len(x.asked) != 1 || isOpen(x.barrier()) {
+			t.Fatalf("%d barriers", len(x.asked))
 		}
-		if opened[0].step(); !isOpen(first) || !isOpen(join()) {
+		if x.asked[0](10, nil); !isOpen(first) || !isOpen(x.barrier()) {
 			t.Error("the barrier stays shut")
 		}
 
 		x.newest++
-		later, began := join(), time.Now()
-		if len(opened) != 3 || opened[1].position != 11 {
-			t.Fatalf("no watcher tells the leaders of the start: %d", len(opened))
+		watchers := x.opened
+		x.barrier()
+		if x.opened != watchers+1 || x.watchers[len(x.watchers)-1].position != 11 {
+			t.Fatalf("no watcher tells the leaders of the start: %d", x.opened)
 		}
-		opened[2].done(client.WatchResponse{}, &client.InvalidError{})
-		if <-later; time.Since(began) != router.WatchStartWaitMax {
+		x.asked[1](10, nil)
+		later, began := x.barrier(), time.Now()
+		if isOpen(later) {
+			t.Fatal("a watch has inherited an earlier start")
+		}
+		x.asked[2](11, &client.InvalidError{})
+		if <-later.opened; time.Since(began) != router.WatchStartWaitMax {
 			t.Errorf("after a refusal the barrier opens in %v", time.Since(began))
-		}
-	})
-}
-
-// A node of 0.14.0 refuses the barrier of a revision that is older than the retention.
-func TestABarrierOpensIfItsRevisionIsCompacted(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		x := newShareTest(t)
-		x.join(x.newest)
-		barrier, began := x.join(x.newest).watcher.(*groupMember).barrier(x.newest, x.open), time.Now()
-		x.watchers[len(x.watchers)-1].done(client.WatchResponse{}, &client.CompactedError{Threshold: x.newest})
-		if <-barrier; time.Since(began) != 0 {
-			t.Errorf("the barrier opens in %v", time.Since(began))
 		}
 	})
 }
 
 func TestBarriersStayWithinTheBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		x := newShareTest(t)
+		x := startTest{shareTest: newShareTest(t)}
 		x.watcherBytes = 1 << 20
 		x.join(x.newest)
-		var last <-chan struct{}
+		var last *startBarrier
 		for range 1000 {
 			x.newest++
-			last = x.join(x.newest).watcher.(*groupMember).barrier(x.newest, x.open)
+			last = x.barrier()
 		}
-		if len(x.watchers)*x.watcherBytes > watchBudgetBytesMax || x.memory.Err() != nil {
-			t.Errorf("%d watchers are open; the stream's error is %v", len(x.watchers), x.memory.Err())
+		if open := len(x.watchers) + len(x.asked); open*x.watcherBytes > watchBudgetBytesMax || x.memory.Err() != nil {
+			t.Errorf("%d watchers are open; the stream's error is %v", open, x.memory.Err())
 		}
 		began := time.Now()
-		if <-last; time.Since(began) != router.WatchStartWaitMax {
+		if <-last.opened; time.Since(began) != router.WatchStartWaitMax {
 			t.Errorf("without a watcher the barrier opens in %v", time.Since(began))
 		}
 	})
+}
+
+// The watch has a watcher of its own, or reads its group's source.
+func TestWatchAdoptsAnEarlierStart(t *testing.T) {
+	for others := range 2 {
+		x, stream := startTest{shareTest: newShareTest(t)}, newStreamTest(t)
+		for range others {
+			x.join(x.newest)
+		}
+		r, barrier := x.joinNow()
+		stream.held.starts = []heldStart{{startBarrier: barrier, member: r.watcher.(*groupMember)}}
+		stream.connection.Watches.Add(1)
+		if err := stream.memory.AdmitIdle(watchBytes); err != nil {
+			t.Fatal(err)
+		}
+		stream.add(&pb.WatchCreateRequest{WatchId: 1}, r.watcher)
+		created := stream.held.responses[0]
+		x.asked[0](7, nil)
+		stream.releaseAnswers()
+		for _, w := range slices.Clone(x.watchers) {
+			w.step()
+		}
+		stream.serveDeliveries()
+		if got := strings.Join(stream.sent, " "); got != "1[8 10]@10" || created.Header.Revision != 7 {
+			t.Errorf("beside %d others: %v, then %s", others, created, got)
+		}
+	}
 }
 
 // answerLog notes the IDs of responses, with "created" and "canceled".
@@ -112,7 +149,8 @@ func TestHeldAnswersKeepTheirOrderAndDelayNoOtherWatch(t *testing.T) {
 		x := newStreamTest(t)
 		old := x.watch(&pb.WatchCreateRequest{WatchId: 1})
 		log, barrier := &answerLog{streamTest: x}, make(chan struct{})
-		x.rpc, x.held.barriers = log, []<-chan struct{}{barrier}
+		start := heldStart{startBarrier: &startBarrier{opened: barrier, after: 10}, watch: &watch{closed: 10}}
+		x.rpc, x.held.starts = log, []heldStart{start}
 		held := x.watch(&pb.WatchCreateRequest{WatchId: 2})
 		x.watch(&pb.WatchCreateRequest{WatchId: 3, StartRevision: 5})
 		x.cancel(x.watches[3], 0)

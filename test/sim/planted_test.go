@@ -144,6 +144,8 @@ var plantedBugs = []struct {
 	{planted.ClosedDuringWrites, 10, "a watch misses nothing", wrongEvents, "", "WatchesResumeUnderLoad"},
 	{planted.ClosedInSpiteOfParts, 10, "a watch misses nothing", wrongEvents, "", "WatchesResumeUnderLoad"},
 	{planted.WatchStartNotAwaited, 3, "a watch and a later read miss nothing", "is in neither", "", "WatchThenRead"},
+	{planted.StuckWriteOvertaken, 3, "a watch and a later read miss nothing", "is in neither", "", "WatchWithoutShards"},
+	{planted.WatchOpensAtNewest, 3, "a watch and a later read miss nothing", "is in neither", "", "WatchWithoutShards"},
 	{planted.QuietWatchCompacted, 1, "no watch notices a merge", "a quiet watch has ended", "", "QuietWatchAcrossMerge"},
 	{planted.ClosedAfterSplit, 10, "a watch misses nothing", wrongEvents + "|it lacks", "", "WatchesResumeUnderLoad"},
 	{planted.SettledWithoutLease, 5, "a watch misses nothing", wrongEvents, "", "UnsupportedLeaderClosesNothing"},

@@ -17,6 +17,7 @@ var watchScripts = addScripts(map[string]scripted{
 	}},
 	"WatchesAcrossMerges": {script: watchesAcrossMerges, adjust: func(cfg *Config) { cfg.Workload.Transactions = 30 }},
 	"WatchThenRead":       {script: watchThenRead},
+	"WatchWithoutShards":  {script: watchWithoutShards, adjust: noLoad},
 	"WatchLoans": {script: watchLoans, adjust: func(cfg *Config) {
 		noLoad(cfg)
 		cfg.UserShards, cfg.Workload.Keys = 8, 240
@@ -84,65 +85,110 @@ func watchesAcrossMerges(s *Script) {
 	s.UntilSwept()
 }
 
-// One client begins a watch from now, as client.Client.Watch does, and then another one reads a busy key of it.
-// Meanwhile the key's shard splits, merges and gets other leaders.
-func watchThenRead(s *Script) {
-	c, w := s.run.cluster, s.run.workload
-	key, patient := w.keys[3], router.Options{Timeout: patientTimeout}
+// readsAfterWatches has one client begin watches from now, as client.Client.Watch does. After each, another client
+// reads a key that it keeps writing.
+type readsAfterWatches struct {
+	key     []byte
+	writing bool
+	pairs   []readAfterWatch
+}
+
+type readAfterWatch struct{ read, after, newest shard.Revision }
+
+func startReadsAfterWatches(s *Script) *readsAfterWatches {
+	w := s.run.workload
+	x := &readsAfterWatches{key: w.keys[3], writing: true}
 	var write func()
-	writing := true
 	write = func() {
-		if writing {
-			value := w.value(w.clients[0].id)
-			put := shard.Command{Kind: shard.KindPut, Key: key, Value: []byte(value)}
-			w.clients[0].write(&Op{Kind: shard.KindPut, Value: value}, put, patientTimeout, 0, write)
+		if x.writing {
+			value := w.value(w.clients[1].id)
+			put := shard.Command{Kind: shard.KindPut, Key: x.key, Value: []byte(value)}
+			w.clients[1].write(&Op{Kind: shard.KindPut, Value: value}, put, patientTimeout, 0, write)
 		}
 	}
 	write()
 	write()
-	type pair struct{ read, after shard.Revision }
-	var pairs []pair
-	watchAndRead := func(s *Script) {
-		over := false
-		w.clients[0].do(shard.Command{Kind: shard.KindAllocate}, patient, 0, func(newest shard.Result, err error) {
-			if over = err != nil; over {
-				return
-			}
-			x := w.clients[0].watch(router.WatchOptions{Span: shard.UserSpan(), After: newest.Revision}, func() {})
-			w.clients[0].core.AwaitClosed(shard.UserSpan(), newest.Revision, func(err error) {
-				c.checker.check(err)
-				get := shard.Command{Kind: shard.KindGet, Key: key}
-				w.clients[1].do(get, patient, 0, func(res shard.Result, err error) {
-					if over = true; err == nil && res.Found {
-						pairs = append(pairs, pair{res.Revision, newest.Revision})
-					}
-					x.watch.Cancel(context.Canceled)
-				})
+	return x
+}
+
+func (x *readsAfterWatches) watchAndRead(s *Script) {
+	w, patient, over := s.run.workload, router.Options{Timeout: patientTimeout}, false
+	watcher, reader := w.clients[0], w.clients[1]
+	watcher.do(shard.Command{Kind: shard.KindAllocate}, patient, 0, func(newest shard.Result, err error) {
+		if over = err != nil; over {
+			return
+		}
+		watch := watcher.watch(router.WatchOptions{Span: shard.UserSpan(), After: newest.Revision}, func() {}).watch
+		o := router.WatchStartOptions{Span: shard.UserSpan(), Revisions: shard.Revisions{Newest: newest.Revision}}
+		watcher.core.AwaitWatchStart(o, func(after shard.Revision, err error) {
+			s.run.cluster.checker.check(err)
+			reader.do(shard.Command{Kind: shard.KindGet, Key: x.key}, patient, 0, func(res shard.Result, err error) {
+				if over = true; err == nil && res.Found {
+					x.pairs = append(x.pairs, readAfterWatch{res.Revision, after, newest.Revision})
+				}
+				watch.Cancel(context.Canceled)
 			})
 		})
-		s.Until("a read has followed a watch", func() bool { return over })
-	}
-	stop := s.Go(func(s *Script) {
-		for {
-			watchAndRead(s)
-		}
 	})
-	border := append(slices.Clone(key), 's')
-	for _, node := range c.nodes {
-		s.Split(border)
-		s.TransferLeader(c.descriptorOf(key).ID, node)
-		s.Merge(border)
-	}
-	s.Until("enough reads have followed a watch", func() bool { return len(pairs) >= 50 })
-	stop()
-	writing = false
+	s.Until("a read has followed a watch", func() bool { return over })
+}
+
+// check ends the writes, and requires that each is in the read or the watch of every pair.
+func (x *readsAfterWatches) check(s *Script) {
+	x.writing = false
 	s.Sleep(time.Second) // the logs have all earlier writes
-	onKey := router.WatchOptions{Span: shard.Span{Start: key, End: append(slices.Clone(key), 0)}}
-	for _, p := range pairs {
-		if lost := c.checker.writes.model.events(&onKey, min(p.read, p.after), p.after); len(lost) > 0 {
+	onKey := router.WatchOptions{Span: shard.Span{Start: x.key, End: append(slices.Clone(x.key), 0)}}
+	for _, p := range x.pairs {
+		if lost := s.run.cluster.checker.writes.model.events(&onKey, min(p.read, p.after), p.after); len(lost) > 0 {
 			s.Require(false, "%s is in neither a watch after %d nor a later read", formatEvent(&lost[0]), p.after)
 		}
 	}
+}
+
+// The shard of the key splits, merges and gets other leaders.
+func watchThenRead(s *Script) {
+	c, x := s.run.cluster, startReadsAfterWatches(s)
+	stop := s.Go(func(s *Script) {
+		for {
+			x.watchAndRead(s)
+		}
+	})
+	border := append(slices.Clone(x.key), 's')
+	for _, node := range c.nodes {
+		s.Split(border)
+		s.TransferLeader(c.descriptorOf(x.key).ID, node)
+		s.Merge(border)
+	}
+	s.Until("enough reads have followed a watch", func() bool { return len(x.pairs) >= 50 })
+	stop()
+	x.check(s)
+}
+
+// The watcher cannot reach a leader that serves the reader. The first watch begins above a write that is stuck in a
+// sync for longer than the watch waits. Later ones open at once, beside writes that are fast.
+func watchWithoutShards(s *Script) {
+	c, w := s.run.cluster, s.run.workload
+	leader := c.nodes[(slices.Index(c.nodes, s.Leader(shard.MetaID))+1)%len(c.nodes)]
+	s.TransferLeader(c.descriptorOf(w.keys[3]).ID, leader)
+	x := startReadsAfterWatches(s)
+	s.Sleep(200 * time.Millisecond)
+	c.net.Block(w.clients[0].env.name, leader.Name)
+	for _, n := range c.nodes {
+		n.env.slowBetween(storageSyncQueue, delayRange{4 * time.Second, 4 * time.Second})
+	}
+	s.Sleep(100 * time.Millisecond)
+	for _, n := range c.nodes {
+		n.env.Slow(storageSyncQueue, 0)
+	}
+	began := c.loop.now
+	for range 20 {
+		x.watchAndRead(s)
+		s.Require(c.loop.now-began < 10*time.Second, "each watch waits for the leader")
+	}
+	c.net.Heal()
+	x.check(s)
+	early := func(p readAfterWatch) bool { return p.after < p.newest }
+	s.Require(slices.ContainsFunc(x.pairs, early), "no watch has begun at an earlier revision")
 }
 
 // One part of the keys after the other is busy. Then its shard splits, merges, gets another leader or falls quiet.

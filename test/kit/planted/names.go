@@ -255,6 +255,8 @@ const (
 	SpansOverlap                Bug = "spans-overlap: keys are located twice"
 	QuietWatchCompacted         Bug = "quiet-watch-compacted: it resumes below the threshold"
 	WatchStartNotAwaited        Bug = "watch-start-not-awaited: a watch from now begins at once"
+	StuckWriteOvertaken         Bug = "stuck-write-overtaken: reads ignore an old write"
+	WatchOpensAtNewest          Bug = "watch-opens-at-newest: it lacks a shard, and does not begin earlier"
 	RecentKept                  Bug = "recent-kept: left remembers keys from before a split"
 	DryRunOfOldState            Bug = "dry-run-of-old-state: its results outlast a snapshot"
 	DryRunKept                  Bug = "dry-run-kept: its results outlast their turn"
@@ -461,7 +463,7 @@ func Bugs() []Bug {
 		CommitAfterAbort, FrozenWrites, FrozenReads, MoveWhileOpen, MoveWhileFrozen, MajorityReady, ReadyUnsynced, ReadyAnyFreeze, ReadyWithoutLeft, ReadyDuringSnapshot,
 		ThawByTimeout, ThawAnyMerge, ThawNoFence, VersionNotMax, LastNotMax, AbsorbedBySpan, SecondShareDropped, SpansOverlap, QuietWatchCompacted, RecentKept,
 		LeaseEndsInRestore, HoldUnbounded,
-		WatchStartNotAwaited,
+		WatchStartNotAwaited, StuckWriteOvertaken, WatchOpensAtNewest,
 		DryRunOfOldState, DryRunKept, DryRunReadsStaleCache, DryRunLeavesStaleCache, CompareByPartialLog,
 		DamageServed, DamageLeads, DamageForgotten, DamageCopied, LeaderAlwaysRight,
 		GatewayAsNode, CrossSitePut, ReboundHost, KeyAsHTML,

@@ -1,0 +1,133 @@
+package replica
+
+// A watch from now may open without having reached this leader, if its start is router.WatchStartWaitMax old. A write
+// that is still on its way may be below that start, so that only reads can show it.
+//
+// Invariant: no read of the latest state overtakes a write of its keys whose revision may have been allocated
+// router.WatchStartWaitMax before the read arrived.
+//
+// A batch is stuck from stuckAfter after it has asked for its revisions. A read of its keys then finds it in one of two
+// states:
+//
+//   - It has its revisions, and may be in the log. The read waits for the outcome.
+//   - It has none, although the oracle may have allocated them. Reads must not depend on the meta shard, so the read
+//     goes on, and the batch gives up these revisions when they arrive. If the last batch had to do that too, the read
+//     is refused instead, so that a slow oracle does not starve the writes.
+//
+// A new leader serves no read before the writes of earlier terms have their outcome. The parts of a transaction block
+// reads from before its revision is allocated.
+
+import (
+	"hash/crc32"
+	"math"
+	"time"
+
+	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// Together these leave a sixth of router.WatchStartWaitMax for clocks that run 8% fast and slow.
+const (
+	stuckAfter = 2 * time.Second
+	// arrivalAgeMax bounds by how much a revision from a deposed oracle may predate its request (arrival.go).
+	arrivalAgeMax = 500 * time.Millisecond
+)
+
+// keyFilter is a Bloom filter of keys, with one bit for each.
+type keyFilter uint64
+
+const anyKey keyFilter = math.MaxUint64
+
+// filterOf returns anyKey for nil.
+func filterOf(key []byte) keyFilter {
+	if key == nil {
+		return anyKey
+	}
+	return 1 << (crc32.ChecksumIEEE(key) % 64)
+}
+
+// batchAge says from when a batch is stuck, and for which keys. The zero value is that of no batch.
+type batchAge struct {
+	stuckAt time.Duration
+	written keyFilter
+}
+
+func (b batchAge) holdsUp(rd *read) bool {
+	read := anyKey
+	if rd.command.Kind == shard.KindGet {
+		read = filterOf(rd.command.Key)
+	}
+	return rd.arrivedAt >= b.stuckAt && b.written&read != 0
+}
+
+// allocationWatchdog follows the allocation in flight of a revisionAllocator, whose lock guards it.
+type allocationWatchdog struct {
+	batchAge
+	overtaken     bool // by a read, while the batch was stuck
+	lastOvertaken bool // the allocation before this one was, and has given up its revisions
+}
+
+// beginAllocationLocked is called before batch asks for its revisions.
+func (a *revisionAllocator) beginAllocationLocked(now time.Duration) {
+	age := batchAge{stuckAt: now + stuckAfter}
+	for i := 0; i < len(a.batch) && age.written != anyKey; i++ {
+		age.written |= filterOf(a.batch[i].key)
+	}
+	a.watchdog.batchAge = age
+	a.publishStuckAtLocked()
+}
+
+// endAllocationLocked takes the error of the allocation, and returns the batch's age and error.
+func (a *revisionAllocator) endAllocationLocked(err error) (batchAge, error) {
+	age, givesUp := a.watchdog.batchAge, err == nil && a.watchdog.overtaken
+	a.watchdog = allocationWatchdog{lastOvertaken: givesUp}
+	if givesUp {
+		return age, shard.ErrNoRevision
+	}
+	return age, err
+}
+
+// publishStuckAtLocked is called when the oldest batch may have changed.
+func (a *revisionAllocator) publishStuckAtLocked() {
+	oldest := a.watchdog.batchAge
+	if len(a.flights) > 0 {
+		oldest = a.flights[0].age
+	}
+	a.stuckAt.Store(int64(oldest.stuckAt))
+}
+
+// meetStuckWrites returns the revision up to which a read of the latest state has to wait for writes, or 0. It may
+// void the allocation in flight. The error is ErrBusy.
+func (a *revisionAllocator) meetStuckWrites(rd *read) (awaited shard.Revision, err error) {
+	stuckAt := time.Duration(a.stuckAt.Load())
+	if stuckAt == 0 || rd.arrivedAt < stuckAt || !mayRead(&rd.command, shard.UserSpan()) {
+		return 0, nil
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if dog := &a.watchdog; dog.holdsUp(rd) {
+		if dog.lastOvertaken {
+			return 0, shard.ErrBusy
+		}
+		dog.overtaken = true
+	}
+	for i := range a.flights {
+		if f := &a.flights[i]; f.age.holdsUp(rd) {
+			awaited = f.end - 1
+		}
+	}
+	return awaited, nil
+}
+
+// chooseArrival returns the arrival on which the allocation of batch relies, or the zero value if it needs a roll call.
+// An old arrival could get a revision from an oracle that was deposed long ago. It counts only after a recent roll
+// call, whose revision is below the floor.
+func (a *revisionAllocator) chooseArrival(now time.Duration) rollcall.Arrival {
+	for _, w := range a.batch {
+		if now-max(w.enteredAt[writeArrived], a.calledAt) > arrivalAgeMax {
+			a.calledAt = now
+			return rollcall.Arrival{}
+		}
+	}
+	return a.arrival()
+}
