@@ -132,6 +132,7 @@ func (c *Client) result(q *router.Request) (shard.Result, error) {
 // prepare makes x the call for a command. On a node, ctx names the user on whose behalf the client writes.
 func (c *Client) prepare(ctx context.Context, x *call, cmd *shard.Command, o router.Options) error {
 	o.OnBehalfOf = ctx
+	o.User = attachingUser(ctx, cmd)
 	return c.router.Prepare(&x.request, cmd, &o, x)
 }
 

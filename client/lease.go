@@ -297,3 +297,18 @@ func (e *LeaseError) Error() string {
 }
 
 func (e *LeaseError) Unwrap() error { return e.Err }
+
+// attachingUser returns the user for whom a node's client sends a write with leases, and otherwise "".
+func attachingUser(ctx context.Context, cmd *shard.Command) string {
+	if cmd.Lease == 0 && cmd.Kind != shard.KindBatch {
+		return ""
+	}
+	user := auth.UserOf(ctx)
+	if user == "" {
+		return ""
+	}
+	if then, otherwise := cmd.PutLeases(); len(then)+len(otherwise) == 0 {
+		return ""
+	}
+	return user
+}

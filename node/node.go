@@ -296,7 +296,7 @@ func New(cfg Config) (*Node, error) {
 		BeforeEnd: n.oracle.NoteLeaseEnd, Policy: n.policy.viewOfMetaLeader, Restore: n.appliedRestorePhase, NamedKeysMax: cfg.NamedLeaseKeysMax,
 		Standby: func() bool { return isStandby(cfg.Engine) }, RoleChanges: roleChanges,
 		ElectionTimeout: func() time.Duration { return n.host.ElectionTimeout() }, OutageEndedAt: n.metaOutageEndedAt,
-		Newest: n.oracle.Newest})
+		Newest: n.oracle.Newest, ConfirmVouched: n.oracle.ConfirmVouched})
 	n.leases = lessor.NewRememberingClient(n.router, n.revisions)
 	n.leases.ElectionTimeout = cfg.Raft.electionTimeout()
 	cores := max(cfg.Cores, 2)

@@ -55,6 +55,7 @@ type RevisionClient interface {
 type LeaseRights interface {
 	MayAttach(user string, ids []shard.LeaseID, done func(error))
 	Attaching(ids []shard.LeaseID, keys []shard.LeasedKey, done func(dead []shard.LeaseID, err error))
+	AttachingAs(user string, keys []shard.LeasedKey, done func(allAlive bool, err error))
 	NoLeaseEnded(first, last shard.Revision) bool
 }
 

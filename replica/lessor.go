@@ -8,8 +8,8 @@ import (
 type Lessor interface {
 	// Serve carries out a command about leases in the given term of the meta shard, or never. Commands begin in the
 	// order of the calls. done is called once, from another step, unless Serve returns an error. The command's
-	// slices are kept until then.
-	Serve(term uint64, c shard.Command, done func(shard.LeaseResult, error)) error
+	// slices are kept until then. The voucher is that of the command's request, and may be zero.
+	Serve(term uint64, c shard.Command, v shard.Voucher, done func(shard.LeaseResult, error)) error
 }
 
 // serveLeases passes a command on to the lessor. A grant or revoke on a superseded stream is refused, as a write is:
@@ -30,13 +30,17 @@ func (s *Store) serveLeases(r *Replica, q *shard.Request, c *shard.Command, st *
 		}
 		s.replyLeases(id, &res, r.withAddress(err), reply)
 	}
+	var voucher shard.Voucher
+	if st != nil && st.trusted {
+		voucher = shard.Voucher{Node: q.VoucherNode, Epoch: q.VoucherEpoch}
+	}
 	var err error
 	if st == nil {
-		err = s.cfg.Lessor.Serve(term, *c, done)
+		err = s.cfg.Lessor.Serve(term, *c, voucher, done)
 	} else {
 		st.mu.Lock()
 		if err = shard.ErrDropped; !st.closed {
-			err = s.cfg.Lessor.Serve(term, *c, done)
+			err = s.cfg.Lessor.Serve(term, *c, voucher, done)
 		}
 		st.mu.Unlock()
 	}

@@ -3,7 +3,9 @@ package replica
 import (
 	"slices"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/sharedlease"
 )
 
 // Invariant: a put with a lease takes effect only if the lease was alive after the put's revision was allocated.
@@ -22,18 +24,20 @@ import (
 type putLeases struct {
 	then, otherwise []shard.LeaseID
 	keys            []shard.LeasedKey // of these puts, in the command; nil unless the lessor checks rights
-	// namedAfter was allocated before checkLeasesEarly named the keys, and found the leases alive. 0: it has not.
+	// namedAfter was allocated before an early question named the keys, and found the leases alive. 0: none has.
 	namedAfter shard.Revision
 }
 
 // newPutLeases returns nil if the command has no lease to check.
-func (s *Store) newPutLeases(c *shard.Command) *putLeases {
+func (s *Store) newPutLeases(q *shard.Request, c *shard.Command) *putLeases {
 	then, otherwise := c.PutLeases()
 	if len(then)+len(otherwise) == 0 {
 		return nil
 	}
 	l := &putLeases{then: then, otherwise: otherwise}
-	if !s.cfg.ChecksLeaseRights() {
+	// The sender may have heard before this node that authentication is enabled.
+	namesUser := q.User != "" && s.gate.IsActive(clusterversion.V15)
+	if !namesUser && !s.cfg.ChecksLeaseRights() {
 		return l
 	}
 	if c.Kind == shard.KindPut {
@@ -65,20 +69,52 @@ func (s *Store) askDead(ids []shard.LeaseID, writes []*write, done func(dead []s
 	s.cfg.LeaseRights.Attaching(ids, keys, done)
 }
 
+// attachingUser returns the user who needs the right to attach keys to the leases of a write, or "". The leases of
+// client.WithTTL need none: nobody can renew or revoke these, so no key locks anybody out.
+func (w *write) attachingUser(q *shard.Request) string {
+	l, st := w.leases, w.stream
+	isGranted := func(k shard.LeasedKey) bool { return !sharedlease.IsID(k.Lease) }
+	switch {
+	case l == nil || !slices.ContainsFunc(l.keys, isGranted):
+		return ""
+	case st != nil && st.trusted:
+		return q.User
+	case st.rights().IsRoot():
+		return ""
+	}
+	return st.rights().User()
+}
+
 // checkAttach lets a user's write go on if the user may write all keys that its leases have. As in etcd, that holds for
 // both lists of a batch.
-func (w *write) checkAttach(c *shard.Command, fullNode shard.NodeID) {
-	own, st := *c, w.stream
-	ids := slices.Concat(w.leases.then, w.leases.otherwise)
-	w.r.store.cfg.LeaseRights.MayAttach(st.rights().User(), ids, func(err error) {
-		if denied, ok := err.(*shard.DeniedError); ok {
-			st.caller.Refused(own.Kind, denied)
+//
+// From cluster version 16 on, the same question names the keys and finds the dead leases. It then stands for those of
+// checkLeasesEarly and checkLeases, so the write takes one round trip more than one without a lease.
+func (w *write) checkAttach(user string, c *shard.Command, fullNode shard.NodeID) {
+	own, s := *c, w.r.store
+	answered := func(err error) {
+		if denied, ok := err.(*shard.DeniedError); ok && !w.stream.trusted { // else the user's node records it
+			w.stream.caller.Refused(own.Kind, denied)
 		}
 		if err != nil {
 			w.finish(shard.Response{Err: err})
 			return
 		}
 		w.checkRoom(&own, fullNode)
+	}
+	w.startCall()
+	if !s.gate.IsActive(clusterversion.V16) {
+		s.cfg.LeaseRights.MayAttach(user, slices.Concat(w.leases.then, w.leases.otherwise), answered)
+		return
+	}
+	newest := s.cfg.Revisions.NewestKnown()
+	s.cfg.LeaseRights.AttachingAs(user, w.leases.keys, func(allAlive bool, err error) {
+		if allAlive {
+			w.leases.namedAfter = newest
+		} else if err == nil && isUnconditional(&own) {
+			err = shard.ErrLeaseNotFound
+		}
+		answered(err)
 	})
 }
 

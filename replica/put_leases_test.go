@@ -179,6 +179,14 @@ func (l watchedLeases) Attaching(ids []shard.LeaseID, _ []shard.LeasedKey, done 
 	l.Dead(ids, done)
 }
 
+func (l watchedLeases) AttachingAs(user string, keys []shard.LeasedKey, done func(bool, error)) {
+	if user != "alice" {
+		done(false, &shard.DeniedError{})
+		return
+	}
+	l.Dead([]shard.LeaseID{keys[0].Lease}, func(dead []shard.LeaseID, err error) { done(len(dead) == 0, err) })
+}
+
 // knowingRevisions has got a revision before the test's first put.
 type knowingRevisions struct{ RevisionClient }
 
@@ -200,6 +208,33 @@ func TestPutNamesItsKeyOnce(t *testing.T) {
 		c.Retry = x.retry
 		if h.expect(c, nil); h.calls != x.questions {
 			t.Errorf("%+v: %d questions", x, h.calls)
+		}
+	}
+}
+
+// A node passes the write on. This leader has not heard yet that authentication is enabled.
+func TestUsersWriteAsksTheLessorOnce(t *testing.T) {
+	for key, c := range writesWithLease() {
+		for _, x := range []struct {
+			user      string
+			alive     shard.LeaseID
+			want      error
+			questions int
+		}{{"alice", 1, nil, 1}, {"alice", 0, shard.ErrLeaseNotFound, 1}, {"eve", 1, shard.ErrDenied, 0}} {
+			h := newPutLeasesTest(t)
+			h.alive, h.revisions.next, h.store.cfg.Revisions = x.alive, 4, knowingRevisions{h.revisions}
+			h.store.cfg.LeaseRights = watchedLeases{putLeasesTest: h}
+			node, err := h.store.OpenStream(2, 1, true)
+			if err != nil {
+				t.Fatal(err)
+			}
+			a, q := new(answer), request(target(7), c)
+			q.User = x.user
+			node.Execute(q, a.to(t, q.ID))
+			h.settleAll(time.Second)
+			if err := a.response(t).Err; !errors.Is(err, x.want) || h.calls != x.questions {
+				t.Errorf("%s, %+v: %v after %d questions", key, x, err, h.calls)
+			}
 		}
 	}
 }

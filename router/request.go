@@ -33,6 +33,7 @@ type Request struct {
 	revision     shard.Revision // of a get or a scan that the own node may serve; else 0
 	onlyRoute    bool           // the request ends when it has a route; see Locate
 	onlyNode     shard.NodeID   // see Options.Node
+	user         string         // see shard.Request.User
 	size         int            // bytes that count against Config.QueueBytesMax; 0: not counted
 	cost         int            // in the window (window.go); 0: it is exempt
 	deadline     timer          // set if the caller named a timeout

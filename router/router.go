@@ -49,7 +49,7 @@ type Config struct {
 	// LocalReplica returns the replica on the router's own node that serves a read at a revision without asking, and
 	// its descriptor, or nil. The read begins at a full key, or in reverse below it. Only nodes set it.
 	LocalReplica func(key []byte, reverse bool, revision shard.Revision) (shard.ReplicaID, *shard.Descriptor)
-	// Voucher returns a voucher for the writes that are sent to another node now, or the zero value. It must not block.
+	// Voucher returns a voucher for requests that are sent to another node now, or the zero value. It must not block.
 	// Only nodes set it.
 	Voucher func(target shard.NodeID) shard.Voucher
 	// SuppliesValues reports whether the Dialer can put back the values that a shard's leader omits from events
@@ -254,6 +254,8 @@ type Options struct {
 	// OnBehalfOf is the context of the call for which a node writes, or nil. The write ends with the error of its user's
 	// check if that user has lost a right. It needs Config.HeardPolicy.
 	OnBehalfOf policyseq.Context
+	// User is shard.Request.User. Only a node sets it, from cluster version 16 on.
+	User string
 }
 
 // Operation identifies one write forever. However many clients send it, it takes effect once.
@@ -335,7 +337,7 @@ func (r *Router) prepare(q *Request, cmd *shard.Command, options *Options) {
 		cmd.Op, cmd.StartRevision, cmd.Retry = r.NewOperationID(), shard.Revision(r.newest.Load()), false
 	}
 	q.router, q.kind, q.mayWrite = r, cmd.Kind, cmd.MayWrite()
-	q.check.caller = r.callerOf(q, options)
+	q.check.caller, q.user = r.callerOf(q, options), options.User
 	q.cost = r.heldCost(cmd)
 	q.deadline.owner, q.backoff.owner = q, q
 	if timeout := cmp.Or(options.Timeout, r.cfg.Timeout); timeout > 0 {

@@ -106,7 +106,7 @@ func (conn *connection) packLocked(buf []byte) []byte {
 		buf, controls = conn.packControlsLocked(shard.BeginRequests(buf))
 	}
 	for q := n.queued.head; q != nil && conn.windowOpenLocked(); q = n.queued.head {
-		if count+controls > 0 && len(buf)-start+len(q.command)+frameOverhead > frameBytes {
+		if count+controls > 0 && len(buf)-start+len(q.command)+len(q.user)+frameOverhead > frameBytes {
 			break
 		}
 		if count+controls == 0 {
@@ -125,8 +125,9 @@ func (conn *connection) packLocked(buf []byte) []byte {
 		if q.subscription != nil {
 			conn.subscriptions++
 		}
-		attempt := shard.Request{ID: q.id, Target: q.target, Command: q.command, PolicySequence: q.check.sequence}
-		if shard.Kind(q.command[0]).IsWrite() {
+		attempt := shard.Request{ID: q.id, Target: q.target, Command: q.command, PolicySequence: q.check.sequence,
+			User: q.user}
+		if kind := shard.Kind(q.command[0]); kind.IsWrite() || kind.IsQuestionOfPut() {
 			attempt.VoucherNode, attempt.VoucherEpoch = voucher.Node, voucher.Epoch
 		}
 		buf = shard.AppendRequest(buf, &attempt)

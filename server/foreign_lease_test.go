@@ -106,6 +106,31 @@ func TestForeignLease(t *testing.T) {
 			etcdErr, nativeErr := use(u, id)
 			denied(what+": "+name, etcdErr, nativeErr)
 		}
+		// The leader sees all leases of only some of these.
+		leased, plain := clientv3.OpPut(key, "", clientv3.WithLease(id)), clientv3.OpPut(key, "")
+		holds := clientv3.Compare(clientv3.Version(key), ">", -1)
+		fails := clientv3.Compare(clientv3.Version(key), "<", 0)
+		for name, txn := range map[string]clientv3.Txn{
+			"the branch is taken":    u.etcd.Txn(ctx).If(holds).Then(leased),
+			"both branches":          u.etcd.Txn(ctx).If(fails).Then(leased).Else(leased),
+			"the other one reads":    u.etcd.Txn(ctx).If(fails).Then(leased).Else(clientv3.OpGet(key)),
+			"the other one is empty": u.etcd.Txn(ctx).If(holds).Else(leased),
+			"the other one writes":   u.etcd.Txn(ctx).If(holds).Then(plain).Else(leased),
+		} {
+			if _, err := txn.Commit(); !errors.Is(err, rpctypes.ErrPermissionDenied) {
+				t.Errorf("%s: %s: %v", what, name, err)
+			}
+		}
+		elections := concurrencypb.NewElectionClient(u.etcd.ActiveConnection())
+		_, campaignErr := elections.Campaign(ctx, &concurrencypb.CampaignRequest{Name: []byte(key), Lease: int64(id)})
+		leader := &concurrencypb.LeaderKey{Key: []byte(key), Lease: int64(id), Rev: 1}
+		_, proclaimErr := elections.Proclaim(ctx, &concurrencypb.ProclaimRequest{Leader: leader})
+		_, previousErr := u.etcd.Put(ctx, key, "", clientv3.WithLease(id), clientv3.WithPrevKV())
+		for _, err := range []error{campaignErr, proclaimErr, previousErr} {
+			if rpctypes.Error(err) != rpctypes.ErrPermissionDenied {
+				t.Errorf("%s: %v, %v, %v", what, campaignErr, proclaimErr, previousErr)
+			}
+		}
 		locks := concurrencypb.NewLockClient(u.etcd.ActiveConnection())
 		_, err := locks.Lock(ctx, &concurrencypb.LockRequest{Name: []byte(key), Lease: int64(id)})
 		if rpctypes.Error(err) != rpctypes.ErrPermissionDenied || succeed(u.etcd.TimeToLive(ctx, id)).TTL <= 0 {

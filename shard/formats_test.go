@@ -173,6 +173,30 @@ func TestFormatOfVouchers(t *testing.T) {
 	s.Check()
 }
 
+func TestFormatOfAttachingUsers(t *testing.T) {
+	s := goldentest.NewSamples(t, "v16_attaching_user", *update)
+	key := []byte("\x02a")
+	want := Request{ID: 1, Target: Target{Shard: 2, EpochVersion: 3, Replica: 4, Term: 5}, PolicySequence: 300,
+		VoucherNode: 6, VoucherEpoch: 7, User: "alice",
+		Command: AppendCommand(nil, &Command{Kind: KindPut, Key: key, Lease: 8})}
+	var got Request
+	err := DecodeRequests(s.Bytes("put", AppendRequest(BeginRequests(nil), &want)), func(q Request) { got = q })
+	if err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("decoded %+v, %v", got, err)
+	}
+	question := Command{Kind: KindAttaching,
+		Leases: &LeaseRequest{Keys: []LeasedKey{{Lease: 8, Key: key}}, User: "alice"}}
+	var decoded Command
+	err = DecodeCommand(s.Bytes("question", AppendCommand(nil, &question)), &decoded)
+	if err != nil || decoded.Leases.User != "alice" || decoded.ClusterVersion() != clusterversion.V16 {
+		t.Errorf("decoded %+v, %v", decoded, err)
+	}
+	if Kind(userPrefix).Name() != "" {
+		t.Error("a kind of command has the number of the prefix")
+	}
+	s.Check()
+}
+
 func TestFormatOfPolicySequences(t *testing.T) {
 	s := goldentest.NewSamples(t, "v13_policy_sequence", *update)
 	want := Request{ID: 1, Target: Target{Shard: 2, EpochVersion: 3, Replica: 4, Term: 5}, PolicySequence: 300,

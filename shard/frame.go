@@ -70,11 +70,17 @@ type Request struct {
 	// PolicySequence is the sequence number of the policy under which a node has checked the user of a write. It is 0
 	// in other requests.
 	PolicySequence uint64
-	// VoucherNode is the node that has passed a write on, and VoucherEpoch the one in which it supported the receiver
-	// then (package rollcall). Both are 0 in other requests.
+	// VoucherNode is the node that has sent a command whose kind takes a voucher, and VoucherEpoch the one in which it
+	// supported the receiver then (package rollcall). Both are 0 in other requests.
 	VoucherNode  NodeID
 	VoucherEpoch uint64
+	// User is for whom a node has passed on a write with leases, from cluster version 16 on. The leader checks whether
+	// that user may attach keys to them. It is empty in other requests.
+	User string
 }
+
+// userPrefix and a name follow the other prefixes of a request that has a User. No Kind has this number.
+const userPrefix byte = 253
 
 // voucherPrefix and two uvarints begin the command of a request that has a voucher. No Kind has this number.
 const voucherPrefix byte = 254
@@ -137,7 +143,7 @@ func BeginRequests(b []byte) []byte { return append(b, frameRequests) }
 // AppendRequest adds q to a frame of requests.
 func AppendRequest(b []byte, q *Request) []byte {
 	b = codec.AppendUvarints(b, q.ID, uint64(q.Target.Shard), q.Target.EpochVersion, uint64(q.Target.Replica), q.Target.Term)
-	if q.PolicySequence == 0 && q.VoucherEpoch == 0 {
+	if q.PolicySequence == 0 && q.VoucherEpoch == 0 && q.User == "" {
 		return codec.AppendBytes(b, q.Command)
 	}
 	prefix := make([]byte, 0, 2+3*binary.MaxVarintLen64)
@@ -146,6 +152,9 @@ func AppendRequest(b []byte, q *Request) []byte {
 	}
 	if q.PolicySequence != 0 {
 		prefix = binary.AppendUvarint(append(prefix, policyPrefix), q.PolicySequence)
+	}
+	if q.User != "" {
+		prefix = codec.AppendBytes(append(prefix, userPrefix), q.User)
 	}
 	b = codec.AppendUvarints(b, uint64(len(prefix)+len(q.Command)))
 	return append(append(b, prefix...), q.Command...)
@@ -174,6 +183,14 @@ func (q *Request) cutVoucher() {
 	}
 }
 
+// cutUser is cutPolicySequence for the user.
+func (q *Request) cutUser() {
+	r := codec.NewReader(q.Command[1:])
+	if user := r.Bytes(); r.Err() == nil && len(user) > 0 {
+		q.User, q.Command = string(user), r.Rest()
+	}
+}
+
 // DecodeRequests calls each with every request of a frame, in order. It stops with an error at
 // the first malformed one. Requests alias b.
 func DecodeRequests(b []byte, each func(Request)) error {
@@ -190,6 +207,9 @@ func DecodeRequests(b []byte, each func(Request)) error {
 		}
 		if len(q.Command) > 0 && q.Command[0] == policyPrefix {
 			q.cutPolicySequence()
+		}
+		if len(q.Command) > 0 && q.Command[0] == userPrefix {
+			q.cutUser()
 		}
 		each(q)
 	}

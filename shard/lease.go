@@ -29,10 +29,17 @@ const (
 	// shards that the node leads from Start on, and a page of the keys in them that have one of the leases.
 	KindFindLeased Kind = 34
 	// KindAttaching is KindDeadLeases for the Keys of puts. It returns the leases that are not alive, with TTL 0, and
-	// with their TTL those for which every put has to ask.
+	// with their TTL those for which every put has to ask. With a User it is KindMayAttach first, from cluster
+	// version 16 on.
 	KindAttaching Kind = 35
 	KindMayAttach Kind = 36 // IDs, User; fails unless the user may attach keys to the leases
 )
+
+// IsQuestionOfPut reports whether a command asks the lessor about the leases of puts. It changes no lease, and its
+// request may have a voucher.
+func (k Kind) IsQuestionOfPut() bool {
+	return k == KindDeadLeases || k == KindAttaching || k == KindMayAttach
+}
 
 // Limits of leases. Those of the time to live are etcd's.
 const (

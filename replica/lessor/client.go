@@ -131,7 +131,7 @@ func (c *Client) serveWaiting() {
 	}
 	slices.Sort(ids)
 	ids = slices.Compact(ids)
-	questions := questionsByKey(keys)
+	questions := questionsByKey(keys, "")
 	if slices.ContainsFunc(callers, func(x caller) bool { return len(x.keys) == 0 }) {
 		questions = questionsByID(shard.KindDeadLeases, ids, "")
 	}
@@ -166,6 +166,19 @@ func (c *Client) MayAttach(user string, ids []shard.LeaseID, done func(error)) {
 	c.ask(questionsByID(shard.KindMayAttach, ids, user), nil, done)
 }
 
+// AttachingAs is MayAttach and then Attaching, in one question, from cluster version 16 on. It shares that question
+// with no other caller, and remembers no answer. allAlive is false after an error.
+func (c *Client) AttachingAs(user string, keys []shard.LeasedKey, done func(allAlive bool, err error)) {
+	listed := listedLeases{}
+	c.ask(questionsByKey(keys, user), listed, func(err error) {
+		allAlive := err == nil
+		for _, dead := range listed { //order-free: a conjunction
+			allAlive = allAlive && !dead
+		}
+		done(allAlive, err)
+	})
+}
+
 // listedLeases has the leases that a node must not remember. The value is true for those that are dead.
 type listedLeases map[shard.LeaseID]bool
 
@@ -179,13 +192,13 @@ func questionsByID(kind shard.Kind, ids []shard.LeaseID, user string) (questions
 // questionBytesMax bounds the keys in one question.
 const questionBytesMax = 256 << 10
 
-func questionsByKey(keys []shard.LeasedKey) (questions []shard.Command) {
+func questionsByKey(keys []shard.LeasedKey, user string) (questions []shard.Command) {
 	for len(keys) > 0 {
 		n := 0
 		for size := 0; n < len(keys) && size < questionBytesMax; n++ {
 			size += leasedKeyBytes + len(keys[n].Key)
 		}
-		q := &shard.LeaseRequest{Keys: keys[:n]}
+		q := &shard.LeaseRequest{Keys: keys[:n], User: user}
 		questions = append(questions, shard.Command{Kind: shard.KindAttaching, Leases: q})
 		keys = keys[n:]
 	}
@@ -202,7 +215,7 @@ func (c *Client) ask(questions []shard.Command, listed listedLeases, done func(e
 	options := router.Options{Timeout: c.ElectionTimeout.Extend(questionTimeout)}
 	c.kv.DoWith(questions[0], options, func(encoded shard.Result, err error) {
 		res, err := decodeResult(encoded, err)
-		if denied, ok := errors.AsType[*shard.DeniedError](err); ok && questions[0].Kind == shard.KindMayAttach {
+		if denied, ok := errors.AsType[*shard.DeniedError](err); ok && questions[0].Leases.User != "" {
 			done(denied)
 			return
 		}

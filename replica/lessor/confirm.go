@@ -51,3 +51,17 @@ func (t *term) serveUpTo(last *unconfirmedBatch, newest shard.Revision, err erro
 	}
 	t.confirm()
 }
+
+// confirmVouched serves the question of a put after a confirmation of its own, which needs no message if the sender and
+// this node are a quorum. The voucher is of the moment when the question was sent, so it counts for no other request.
+func (t *term) confirmVouched(q *request, v shard.Voucher) {
+	t.cfg.ConfirmVouched(v, func(err error) {
+		t.submit(func() {
+			if err != nil {
+				t.fail(q, err)
+				return
+			}
+			t.serve(q)
+		})
+	})
+}

@@ -77,7 +77,8 @@
 //
 // As in etcd, a user may renew a lease, revoke it, or attach keys to it if the user may write all of its keys. The
 // lessor decides that for all protocols (rights.go), and rarely has to search for the keys (check.go). Nodes ask before
-// a user's put gets its revision (Client.MayAttach). So two users who attach keys at the same time may both succeed.
+// a user's put gets its revision, by the question that also names its keys (Client.AttachingAs). So two users who
+// attach keys at the same time may both succeed.
 //
 // Only restores and imports may renew or revoke the leases of client.WithTTL, whose keys belong to unrelated callers.
 //
@@ -99,8 +100,8 @@
 //
 // # Invariants
 //
-//   - A command is served only after the leadership was confirmed after it arrived. Otherwise a deposed leader would let
-//     a session believe that it holds its locks. The same confirmation yields the newest revision (confirm.go).
+//   - A command is served only after the leadership was confirmed after it was sent. Otherwise a deposed leader would
+//     let a session believe that it holds its locks. The same confirmation yields the newest revision (confirm.go).
 //   - A record is proposed in the term whose leader has read it, or never. One write of a record is in flight at a time.
 //   - A lease does not expire before its TTL has passed, on the leaders' clocks, since a grant or an answered keep-alive
 //     was sent. No clock is compared with that of another node.

@@ -150,9 +150,9 @@ func TestDueLeaseDoesNotWaitBehindAMassExpiry(t *testing.T) {
 	} {
 		w := newWorld(0)
 		w.After(time.Minute+c.later-c.ttl, func() {
-			w.Serve(w.number, shard.Command{Kind: shard.KindGrant, Leases: &shard.LeaseRequest{ID: lock, TTL: c.ttl}}, func(shard.LeaseResult, error) {
+			w.Serve(w.number, shard.Command{Kind: shard.KindGrant, Leases: &shard.LeaseRequest{ID: lock, TTL: c.ttl}}, shard.Voucher{}, func(shard.LeaseResult, error) {
 				if c.keptAlive {
-					w.Serve(w.number, shard.Command{Kind: shard.KindKeepAlive, Leases: &shard.LeaseRequest{IDs: []shard.LeaseID{lock}}}, func(shard.LeaseResult, error) {})
+					w.Serve(w.number, shard.Command{Kind: shard.KindKeepAlive, Leases: &shard.LeaseRequest{IDs: []shard.LeaseID{lock}}}, shard.Voucher{}, func(shard.LeaseResult, error) {})
 				}
 			})
 		})

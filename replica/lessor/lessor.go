@@ -48,6 +48,8 @@ type Config struct {
 	// Newest is that of the node's revision.Oracle. The lessor confirms its leadership by asking for the newest
 	// revision, which its results name.
 	Newest func(done func(newest shard.Revision, err error))
+	// ConfirmVouched is that of the same oracle.
+	ConfirmVouched func(v shard.Voucher, done func(error))
 }
 
 // Lessor keeps the leases while its node leads the meta shard. Otherwise it answers with a NotLeaderError. It is safe
@@ -108,15 +110,15 @@ func (l *Lessor) Close() {
 func (l *Lessor) MetaLeaderChanged() { l.queue.Submit(func() { l.currentTerm() }) }
 
 // Serve implements replica.Lessor. The command was checked. The only error that it returns is ErrBusy.
-func (l *Lessor) Serve(term uint64, c shard.Command, done func(shard.LeaseResult, error)) error {
+func (l *Lessor) Serve(term uint64, c shard.Command, v shard.Voucher, done func(shard.LeaseResult, error)) error {
 	budget, size := &l.otherBytes, int64(requestBytes+8*len(c.Leases.IDs)+len(c.Leases.From.Key)+len(c.Leases.Start)+len(c.Leases.User))
 	for _, k := range c.Leases.Keys {
 		size += int64(leasedKeyBytes + len(k.Key))
 	}
-	switch c.Kind {
-	case shard.KindKeepAlive:
+	switch {
+	case c.Kind == shard.KindKeepAlive:
 		budget = &l.keepAliveBytes
-	case shard.KindDeadLeases, shard.KindAttaching:
+	case c.Kind == shard.KindDeadLeases, c.Kind == shard.KindAttaching && c.Leases.User == "": // these never wait
 		budget = &l.deadBytes
 	}
 	if budget.Add(size) > requestBytesMax {
@@ -129,7 +131,7 @@ func (l *Lessor) Serve(term uint64, c shard.Command, done func(shard.LeaseResult
 	}}
 	l.queue.Submit(func() {
 		if t := l.currentTerm(); t != nil && t.number == term {
-			t.accept(q)
+			t.accept(q, v)
 			return
 		}
 		q.done(shard.LeaseResult{}, errNotLeader)
@@ -248,8 +250,12 @@ func (t *term) close() {
 	t.stats.ending.Store(0)
 }
 
-func (t *term) accept(q *request) {
+func (t *term) accept(q *request, v shard.Voucher) {
 	q.place = t.requests.PushBack(q)
+	if v.Epoch != 0 && q.kind.IsQuestionOfPut() && t.mayConfirm {
+		t.confirmVouched(q, v)
+		return
+	}
 	t.unconfirmed = append(t.unconfirmed, q)
 	t.confirm()
 }

@@ -32,6 +32,7 @@ type world struct {
 	gate         *clusterversion.Gate
 	paused       time.Duration // by which the clock is ahead of the timers
 	confirmDelay time.Duration
+	vouchedErr   error
 
 	records    map[string][]byte
 	markedAt   map[shard.LeaseID]time.Duration
@@ -65,6 +66,7 @@ func newWorld(leasesMax int) *world {
 		Env: w, Gate: w.gate, KV: w, Logger: slog.Default(), LeasesMax: leasesMax, Newest: w.newest,
 		Meta:            func() (Meta, bool) { return w, true },
 		Nodes:           func() []shard.NodeID { return []shard.NodeID{1} },
+		ConfirmVouched:  func(_ shard.Voucher, done func(error)) { done(w.vouchedErr) },
 		BeforeEnd:       func() {},
 		Policy:          func() (*auth.View, bool) { return authOff, true },
 		Standby:         func() bool { return false },
@@ -140,7 +142,7 @@ func (w *world) DoWith(c shard.Command, _ router.Options, done func(shard.Result
 		res, err := w.deleteLeased(c.Then), w.deleteErr
 		w.After(time.Millisecond+time.Duration(len(c.Then))*w.keyDelay, func() { done(res, err) })
 	default:
-		if err := w.Serve(w.number, c, reply); err != nil {
+		if err := w.Serve(w.number, c, shard.Voucher{}, reply); err != nil {
 			reply(shard.LeaseResult{}, err)
 		}
 	}
@@ -210,7 +212,8 @@ func (w *world) grant(id shard.LeaseID, ttl time.Duration) {
 
 func (w *world) serve(c shard.Command) *answer {
 	a := &answer{err: errPending}
-	if err := w.Serve(w.number, c, func(res shard.LeaseResult, err error) { *a = answer{res, err} }); err != nil {
+	done := func(res shard.LeaseResult, err error) { *a = answer{res, err} }
+	if err := w.Serve(w.number, c, shard.Voucher{}, done); err != nil {
 		a.err = err
 	}
 	w.Advance(0)
@@ -302,7 +305,7 @@ func TestFloodOfGrantsRefusesNoKeepAlive(t *testing.T) {
 func TestFloodOfKeepAlivesRefusesNoWrite(t *testing.T) {
 	w := newWorld(0)
 	w.ask(shard.KindGrant, 1)
-	for w.Serve(w.number, shard.Command{Kind: shard.KindKeepAlive, Leases: &shard.LeaseRequest{}}, func(shard.LeaseResult, error) {}) == nil {
+	for w.Serve(w.number, shard.Command{Kind: shard.KindKeepAlive, Leases: &shard.LeaseRequest{}}, shard.Voucher{}, func(shard.LeaseResult, error) {}) == nil {
 	}
 	if dead := w.ask(shard.KindDeadLeases, 1); dead.err != nil {
 		t.Error(dead.err)
@@ -360,7 +363,7 @@ func TestKnownAlive(t *testing.T) {
 	c := NewRememberingClient(w, r)
 	ask := func(ids ...shard.LeaseID) { c.Dead(ids, func([]shard.LeaseID, error) {}) }
 	change := func(kind shard.Kind, id shard.LeaseID) {
-		if err := w.Serve(w.number, shard.Command{Kind: kind, Leases: &shard.LeaseRequest{ID: id, TTL: time.Hour}}, func(shard.LeaseResult, error) {}); err != nil {
+		if err := w.Serve(w.number, shard.Command{Kind: kind, Leases: &shard.LeaseRequest{ID: id, TTL: time.Hour}}, shard.Voucher{}, func(shard.LeaseResult, error) {}); err != nil {
 			t.Fatal(err)
 		}
 	}

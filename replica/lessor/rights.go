@@ -107,10 +107,18 @@ func (t *term) authorize(q *request, l *lease) error {
 	return errChecking
 }
 
-// mayAttach answers whether a user may attach keys to some leases. A lease that is dead is left to the put.
-func (t *term) mayAttach(q *request) {
-	checking := false
-	for _, id := range q.IDs {
+// admitAttach calls next if a request's user may attach keys to its leases. Otherwise the request fails, or waits for
+// checks. A lease that is dead is left to the put.
+func (t *term) admitAttach(q *request, next func()) {
+	if q.User == "" {
+		next()
+		return
+	}
+	ids, checking := slices.Clip(q.IDs), false
+	for _, k := range q.Keys {
+		ids = append(ids, k.Lease)
+	}
+	for _, id := range slices.Compact(ids) {
 		l := t.leases[id]
 		if !l.alive() || sharedlease.IsID(id) {
 			continue
@@ -127,7 +135,7 @@ func (t *term) mayAttach(q *request) {
 		t.awaitChecks(q)
 		return
 	}
-	t.answer(q, shard.LeaseResult{})
+	next()
 }
 
 // requireReadable checks a page of keys, with the positions at which it and the next one begin. Otherwise a user could

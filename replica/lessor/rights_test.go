@@ -274,3 +274,45 @@ func TestOnlyRestoresControlASharedLease(t *testing.T) {
 		t.Errorf("an ordinary lease gets the reserved ID %v", chosen)
 	}
 }
+
+// A stranger's key is not noted, so it costs the holder no search.
+func TestOneQuestionChecksTheUserAndNamesTheKey(t *testing.T) {
+	w := newTenantWorld(t).withLease("alice", "a")
+	attach := func(user string, key shard.LeasedKey) (allAlive bool, err error) {
+		NewClient(w).AttachingAs(user, []shard.LeasedKey{key}, func(ok bool, e error) { allAlive, err = ok, e })
+		w.Advance(time.Second)
+		return allAlive, err
+	}
+	if alive, err := attach("dave", leasedKey("m")); alive || err != errUnwritableKey {
+		t.Errorf("a stranger: %v, %v", alive, err)
+	}
+	w.expectRenewal(t, "alice", nil, 0)
+	if alive, err := attach("alice", shard.LeasedKey{Lease: 2, Key: leasedKey("b").Key}); alive || err != nil {
+		t.Errorf("a dead lease: %v, %v", alive, err)
+	}
+	if alive, err := attach("carol", leasedKey("z")); !alive || err != nil {
+		t.Errorf("root: %v, %v", alive, err)
+	}
+	w.expectRenewal(t, "alice", nil, 1)
+}
+
+func TestVoucherConfirmsOnlyTheQuestionsOfPuts(t *testing.T) {
+	for _, c := range []struct {
+		kind             shard.Kind
+		vouchedErr, want error
+	}{
+		{shard.KindMayAttach, nil, nil},
+		{shard.KindDeadLeases, nil, nil},
+		{shard.KindDeadLeases, errNotLeader, errNotLeader},
+		{shard.KindKeepAlive, nil, errPending},
+	} {
+		w, got := newTenantWorld(t).withLease("alice"), errPending
+		w.confirmDelay, w.vouchedErr = time.Second, c.vouchedErr
+		command := shard.Command{Kind: c.kind, Leases: &shard.LeaseRequest{IDs: []shard.LeaseID{1}}}
+		voucher := shard.Voucher{Node: 2, Epoch: 7}
+		err := w.Serve(w.number, command, voucher, func(_ shard.LeaseResult, e error) { got = e })
+		if w.Advance(time.Millisecond); err != nil || got != c.want {
+			t.Errorf("%+v: %v, %v", c, err, got)
+		}
+	}
+}

@@ -35,9 +35,9 @@ func (t *term) serve(q *request) {
 	case shard.KindDeadLeases:
 		t.listDead(q)
 	case shard.KindAttaching:
-		t.listAttaching(q)
+		t.admitAttach(q, func() { t.listAttaching(q) })
 	case shard.KindMayAttach:
-		t.mayAttach(q)
+		t.admitAttach(q, func() { t.answer(q, shard.LeaseResult{}) })
 	case shard.KindEndOrphans:
 		t.endOrphans(q)
 	default:

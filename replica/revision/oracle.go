@@ -113,6 +113,13 @@ func (o *Oracle) Newest(done func(newest shard.Revision, err error)) {
 	o.add(call{kind: shard.KindAllocate, inAnyRole: true, done: answered})
 }
 
+// ConfirmVouched calls done with nil if this oracle had no successor at some moment since a request with a voucher was
+// sent.
+func (o *Oracle) ConfirmVouched(v shard.Voucher, done func(error)) {
+	o.add(call{kind: shard.KindAllocate, inAnyRole: true, need: rollcall.Need{Arrival: rollcall.Vouched(v)},
+		done: func(_ shard.Revisions, err error) { done(err) }})
+}
+
 // allocate serves the request of a node's Client for n consecutive revisions, at most shard.AllocateMax. If n is 0,
 // first is the one after the newest revision. The request may need no roll call. Without one, the revisions are still
 // above floor. A standby refuses it, even if n is 0.

@@ -89,10 +89,7 @@ func (s *Server) admit(c *rpc.Call, request proto.Message) error {
 	if err := checkMemberLimits(s.cfg.MemberLimits, request); err != nil {
 		return err
 	}
-	if err := s.chargeRequest(c, request); err != nil {
-		return err
-	}
-	return s.checkAttach(c, request)
+	return s.chargeRequest(c, request)
 }
 
 // statusOfCall is statusOf, but chooses between "no leader" and "request timed out" by what the node knows and the caller expects.

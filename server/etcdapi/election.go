@@ -34,9 +34,13 @@ type electionService struct {
 
 // Campaign implements concurrencypb.ElectionServer.
 func (s electionService) Campaign(ctx context.Context, q *concurrencypb.CampaignRequest) (*concurrencypb.CampaignResponse, error) {
-	own, at, err := s.acquire(ctx, q.Name, q.Lease, q.Value)
+	ctx, check, err := s.beginAttach(ctx, q)
 	if err != nil {
 		return nil, err
+	}
+	own, at, err := s.acquire(ctx, q.Name, q.Lease, q.Value)
+	if err != nil {
+		return nil, check.end(ctx, err)
 	}
 	return &concurrencypb.CampaignResponse{Header: s.header(at),
 		Leader: &concurrencypb.LeaderKey{Name: q.Name, Key: own.Key, Rev: int64(own.CreateRevision), Lease: int64(own.Lease)}}, nil

@@ -95,9 +95,13 @@ func (s *kvService) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse,
 	if err := checkPut(r); err != nil {
 		return nil, err
 	}
+	ctx, check, err := s.beginAttach(ctx, r)
+	if err != nil {
+		return nil, err
+	}
 	if r.PrevKv || r.IgnoreValue || r.IgnoreLease || r.Lease < 0 || isShared(r.Lease) {
 		response, err := s.runOp(ctx, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: r}})
-		return response.GetResponsePut(), err
+		return response.GetResponsePut(), check.end(ctx, err)
 	}
 	var options []client.CallOption
 	if r.Lease != 0 {
@@ -105,7 +109,7 @@ func (s *kvService) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse,
 	}
 	revision, err := s.client.Put(ctx, r.Key, r.Value, options...)
 	if err != nil {
-		return nil, err
+		return nil, check.end(ctx, err)
 	}
 	return &pb.PutResponse{Header: s.header(revision)}, nil
 }

@@ -40,7 +40,7 @@ func existingLease(id int64) client.LeaseID { return client.LeaseID(max(id, 0)) 
 // isShared reports whether an ID is that of a lease which puts share for their TTL.
 func isShared(id int64) bool { return sharedlease.IsID(existingLease(id)) }
 
-// forCaller returns the context for commands about leases.
+// forCaller returns the context for commands about leases, and for writes whose leases a leader checks.
 func forCaller(ctx context.Context) context.Context {
 	return auth.OnBehalfOf(ctx, authn.FromContext(ctx).Rights())
 }

@@ -44,9 +44,13 @@ type lockService struct {
 
 // Lock implements concurrencypb.LockServer.
 func (s lockService) Lock(ctx context.Context, q *concurrencypb.LockRequest) (*concurrencypb.LockResponse, error) {
-	own, at, err := s.acquire(ctx, q.Name, q.Lease, nil)
+	ctx, check, err := s.beginAttach(ctx, q)
 	if err != nil {
 		return nil, err
+	}
+	own, at, err := s.acquire(ctx, q.Name, q.Lease, nil)
+	if err != nil {
+		return nil, check.end(ctx, err)
 	}
 	return &concurrencypb.LockResponse{Header: s.header(at), Key: own.Key}, nil
 }

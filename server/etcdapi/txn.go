@@ -88,7 +88,14 @@ func (s *kvService) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse,
 	if err := checkTxn(r); err != nil {
 		return nil, err
 	}
+	ctx, check, err := s.beginAttach(ctx, r)
+	if err != nil {
+		return nil, err
+	}
 	response, err := s.runTxn(ctx, r)
+	if err = check.endTxn(ctx, r, response, err); err == nil {
+		return response, nil
+	}
 	if shard.RefusedInput(err) == shard.InputBatch {
 		if wrapped, ok := errors.AsType[*client.OpError](err); ok {
 			err = wrapped.Err
@@ -96,7 +103,7 @@ func (s *kvService) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse,
 		reason := "is too large to be atomic" + becauseOf(ctx, err) + "; divide it"
 		err = &client.InvalidError{Field: "transaction", Reason: reason}
 	}
-	return response, err
+	return nil, err
 }
 
 // runOp carries out a valid operation as a transaction.
