@@ -165,26 +165,32 @@ func watchThenRead(s *Script) {
 }
 
 // The watcher cannot reach a leader that serves the reader. The first watch begins above a write that is stuck in a
-// sync for longer than the watch waits. Later ones open at once, beside writes that are fast.
+// sync for longer than the watch waits. Later ones open at once, beside writes that are merely slow.
 func watchWithoutShards(s *Script) {
 	c, w := s.run.cluster, s.run.workload
+	s.Until("all shards have leaders", func() bool { // elections need syncs
+		lacksLeader := func(key []byte) bool { return s.Leader(c.descriptorOf(key).ID) == nil }
+		return s.Leader(shard.MetaID) != nil && !slices.ContainsFunc(w.keys, lacksLeader)
+	})
 	leader := c.nodes[(slices.Index(c.nodes, s.Leader(shard.MetaID))+1)%len(c.nodes)]
 	s.TransferLeader(c.descriptorOf(w.keys[3]).ID, leader)
 	x := startReadsAfterWatches(s)
 	s.Sleep(200 * time.Millisecond)
 	c.net.Block(w.clients[0].env.name, leader.Name)
-	for _, n := range c.nodes {
-		n.env.slowBetween(storageSyncQueue, delayRange{4 * time.Second, 4 * time.Second})
+	delaySyncs := func(d time.Duration) {
+		for _, n := range c.nodes {
+			n.env.slowBetween(storageSyncQueue, delayRange{d, d})
+		}
 	}
+	delaySyncs(4 * time.Second)
 	s.Sleep(100 * time.Millisecond)
-	for _, n := range c.nodes {
-		n.env.Slow(storageSyncQueue, 0)
-	}
+	delaySyncs(50 * time.Millisecond)
 	began := c.loop.now
 	for range 20 {
 		x.watchAndRead(s)
 		s.Require(c.loop.now-began < 10*time.Second, "each watch waits for the leader")
 	}
+	delaySyncs(0)
 	c.net.Heal()
 	x.check(s)
 	early := func(p readAfterWatch) bool { return p.after < p.newest }
