@@ -110,11 +110,19 @@ func (w *pinnedCluster) randomPinEvent() {
 		w.randomEvent()
 		return
 	}
-	_, member := s.d.ReplicaOn(op.Target)
-	onlyVoter := len(votersOf(s)) == 1 // the leaders of this model do not hand over by themselves
-	if !member && !onlyVoter && (op.Source != 0 || op.Nodes != nil || op.Merge != nil) {
+	if _, member := s.d.ReplicaOn(op.Target); !member && (op.Source != 0 || op.Nodes != nil || op.Merge != nil) {
 		w.note("operation %+v", op)
 		w.records.BeginOperation(op, func(catalog.Operation, error) {})
+	}
+}
+
+// handOver does what a leader does by itself when it was demoted as the only voter of its shard.
+func (w *pinnedCluster) handOver() {
+	for _, s := range w.shards {
+		if r, _ := s.d.ReplicaOn(s.leader); r.Role == shard.Outgoing {
+			w.transfers++
+			s.lead(votersOf(s)[0])
+		}
 	}
 }
 
@@ -129,7 +137,9 @@ func (w *pinnedCluster) settlePins() {
 		}
 		changes = w.changes + w.transfers
 		w.env.Advance(zonedDeadAfter + 2*noticeTime)
+		w.handOver()
 	}
+	w.note("at rest: %+v", w.driver.Summary().Shards)
 	for _, s := range w.shards[1:] {
 		pin := w.pins.Of(s.d.Span)
 		if len(s.d.Replicas) == 0 || !placement.IsBound(w.pins, s.d.Span) {

@@ -106,11 +106,16 @@ func (b *binder) decommission(n *Node) {
 // without the locality. It has one node to spare at first, and none later.
 func pinBinds(b *binder) {
 	nodes, key := b.c.nodes, append(b.pin.Span().Start, 1)
-	for range 4 {
-		b.run.nemesis.requestOperation() // some are in flight when the pin is set
+	d := b.c.descriptorOf(key)
+	for _, n := range nodes[4:] {
+		if _, member := d.ReplicaOn(n.ID); !member { // this move is under way when the pin is set
+			move := catalog.Operation{Shard: d.ID, Source: d.Replicas[0].Node, Target: n.ID}
+			n.node.Catalog().BeginOperation(move, func(catalog.Operation, error) {})
+			break
+		}
 	}
+	b.Sleep(b.run.loop.between(0, time.Second))
 	b.record(b.pin)
-	b.c.undrainAll()
 	b.bind()
 	b.splitWithin(b.pin, 3)
 	b.awaitInside("the pin is met")
@@ -139,7 +144,7 @@ func pinBinds(b *binder) {
 	nodes[0].Crash(false, 0)
 	nodes[0].locality = "region=eu,zone=a"
 	nodes[0].Start()
-	b.await("the decommission ends", func() bool { return !b.isMember(leaving) })
+	b.Until("the decommission ends", func() bool { return !b.isMember(leaving) })
 	b.join(nodes[1], "region=eu,zone=b")
 	b.awaitInside("the pin is met again")
 
