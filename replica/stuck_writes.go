@@ -18,8 +18,6 @@ package replica
 // reads from before its revision is allocated.
 
 import (
-	"hash/crc32"
-	"math"
 	"time"
 
 	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
@@ -33,31 +31,18 @@ const (
 	arrivalAgeMax = 500 * time.Millisecond
 )
 
-// keyFilter is a Bloom filter of keys, with one bit for each.
-type keyFilter uint64
-
-const anyKey keyFilter = math.MaxUint64
-
-// filterOf returns anyKey for nil.
-func filterOf(key []byte) keyFilter {
-	if key == nil {
-		return anyKey
-	}
-	return 1 << (crc32.ChecksumIEEE(key) % 64)
-}
-
 // batchAge says from when a batch is stuck, and for which keys. The zero value is that of no batch.
 type batchAge struct {
 	stuckAt time.Duration
-	written keyFilter
+	written shard.KeyFilter
 }
 
 func (b batchAge) holdsUp(rd *read) bool {
-	read := anyKey
+	var read shard.KeyFilter
 	if rd.command.Kind == shard.KindGet {
-		read = filterOf(rd.command.Key)
+		read = rd.command.KeyFilter()
 	}
-	return rd.arrivedAt >= b.stuckAt && b.written&read != 0
+	return b.stuckAt != 0 && rd.arrivedAt >= b.stuckAt && b.written.MayMeet(&read)
 }
 
 // allocationWatchdog follows the allocation in flight of a revisionAllocator, whose lock guards it.
@@ -69,9 +54,9 @@ type allocationWatchdog struct {
 
 // beginAllocationLocked is called before batch asks for its revisions.
 func (a *revisionAllocator) beginAllocationLocked(now time.Duration) {
-	age := batchAge{stuckAt: now + stuckAfter}
-	for i := 0; i < len(a.batch) && age.written != anyKey; i++ {
-		age.written |= filterOf(a.batch[i].key)
+	age := batchAge{stuckAt: now + stuckAfter, written: shard.EmptyKeyFilter()}
+	for _, w := range a.batch {
+		age.written.Add(w.key)
 	}
 	a.watchdog.batchAge = age
 	a.publishStuckAtLocked()
