@@ -21,14 +21,11 @@ import (
 func TestMembersServeAfterAPeerCertificateHasExpired(t *testing.T) {
 	cputest.Long(t)
 	nodes, ca := newEtcdNodes(t, 3, 3), certstest.NewAuthority(t, "etcd")
-	expiry := time.Now().Add(15 * time.Second)
+	expiry := time.Now().Add(25 * time.Second) // they need a few seconds to start and connect
 	for i, until := range []time.Time{{}, {}, expiry} {
 		nodes[i].trust(peerConfig(ca, ca.Issue("peer", certstest.Options{Server: true, NotAfter: until})))
 	}
 	startEtcdNodes(nodes...)
-	if time.Until(expiry) < 8*time.Second {
-		t.Skip("the members have started too late to connect before the expiry")
-	}
 	time.Sleep(time.Until(expiry))
 
 	ctx, cancel := context.WithTimeout(t.Context(), waittest.Patience)
