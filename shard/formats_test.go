@@ -4,11 +4,9 @@ import (
 	"bytes"
 	"fmt"
 	"reflect"
-	"strings"
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/access/auth"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard/policyseq"
 	"github.com/kiloraft/kiloraft/shard/role"
@@ -102,11 +100,6 @@ func TestFormatOfLeaseRequestsWithAUser(t *testing.T) {
 		t.Errorf("decoded %+v, %v", got, err)
 	}
 	s.Check()
-	for bytes, valid := range map[int]bool{auth.NameBytesMax: true, auth.NameBytesMax + 1: false} {
-		if c.Leases.User = strings.Repeat("u", bytes); (c.Check() == nil) != valid {
-			t.Errorf("a user of %d bytes: %v", bytes, c.Check())
-		}
-	}
 }
 
 func TestFormatOfLeaseRights(t *testing.T) {

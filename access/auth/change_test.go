@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/kiloraft/kiloraft/shard"
 )
 
 func testKey(b byte) []byte { return bytes.Repeat([]byte{b}, TokenKeyBytes) }
@@ -113,5 +115,14 @@ func TestRecordIsBounded(t *testing.T) {
 	}
 	if _, err := p.Encode(); err != ErrTooLarge {
 		t.Errorf("Encode: %v", err)
+	}
+}
+
+func TestLeaseCommandsTakeTheSameNames(t *testing.T) {
+	for bytes, valid := range map[int]bool{NameBytesMax: true, NameBytesMax + 1: false} {
+		q := &shard.LeaseRequest{IDs: []shard.LeaseID{300}, User: strings.Repeat("u", bytes)}
+		if err := (&shard.Command{Kind: shard.KindKeepAlive, Leases: q}).Check(); (err == nil) != valid {
+			t.Errorf("a user of %d bytes: %v", bytes, err)
+		}
 	}
 }
