@@ -26,7 +26,7 @@ import (
 func BindingPin(set *pins.Set, span shard.Span, id shard.NodeID, locality shard.Locality) (excluding *pins.Pin) {
 	set.Parts(span, func(index int, _ shard.Span) {
 		if pin := set.All()[index]; excluding == nil && excludes(set, pin, id, locality) {
-			excluding = localityPinOf(set, pin)
+			excluding = set.Binding(pin)
 		}
 	})
 	return excluding
@@ -35,18 +35,9 @@ func BindingPin(set *pins.Set, span shard.Span, id shard.NodeID, locality shard.
 // IsBound reports whether a pin by locality applies to some key of a span.
 func IsBound(set *pins.Set, span shard.Span) bool { return BindingPin(set, span, 0, "") != nil }
 
-// localityPinOf returns the pin by locality that binds the keys of a pin: itself, or the longest one around it; nil:
-// there is none. So a pin of eu/hot/ by nodes is repaired within the locality of eu/.
-func localityPinOf(set *pins.Set, pin *pins.Pin) *pins.Pin {
-	for pin != nil && pin.Locality == "" {
-		pin = set.Enclosing(pin.Prefix)
-	}
-	return pin
-}
-
 // excludes reports whether the keys of a pin get no replica on a node. A node that the pin names is never excluded.
 func excludes(set *pins.Set, pin *pins.Pin, id shard.NodeID, locality shard.Locality) bool {
-	binding := localityPinOf(set, pin)
+	binding := set.Binding(pin)
 	return binding != nil && !slices.Contains(pin.Nodes, id) && !InLocality(locality, binding.Locality)
 }
 
@@ -71,7 +62,7 @@ func PinnedFactor(pin *pins.Pin, factor, nodes int) int {
 
 // bind records which nodes a pin excludes.
 func (p *Plan) bind(stats *pinStats, pin *pins.Pin) {
-	if localityPinOf(p.pins, pin) == nil {
+	if p.pins.Binding(pin) == nil {
 		return
 	}
 	stats.excluded = make([]bool, len(p.nodes))

@@ -103,7 +103,7 @@ func (s *session) awaitPins(ctx context.Context, rows []shard.Row) error {
 // binds reports whether a row's key is pinned to a locality.
 func (p *sourcePins) binds(row shard.Row) bool {
 	i, _ := p.wanted.Locate(shard.Span{Start: row.Key, End: row.Key})
-	return i != pins.None && p.wanted.All()[i].Locality != ""
+	return i != pins.None && p.wanted.Binding(p.wanted.All()[i]) != nil
 }
 
 // syncPins gives the standby the source's pins, and does not wait for placement. known is a revision that the

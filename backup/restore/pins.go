@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -21,15 +22,14 @@ func (c *Config) planPins(
 	if c.SkipPins || (foreign && plan.Pins.Set == nil) {
 		return bulkload.PinPlan{}, nil
 	}
-	all := plan.Pins.All()
+	var present *pins.Set
 	if !foreign {
-		present, err := c.Target.ListPins(ctx)
-		if err != nil {
+		var err error
+		if present, err = c.Target.ListPins(ctx); err != nil {
 			return bulkload.PinPlan{}, err
 		}
-		all = slices.Concat(present.All(), all)
 	}
-	wanted, err := writtenPins(all, string(o.Prefix), string(o.target()))
+	wanted, err := writtenPins(present, plan.Pins.Set, string(o.Prefix), string(o.target()))
 	if err != nil {
 		return bulkload.PinPlan{}, fmt.Errorf("%w: cannot pin the restored prefix: %v", bulkload.ErrPins, err)
 	}
@@ -44,23 +44,31 @@ func (c *Config) planPins(
 }
 
 // writtenPins returns the pins that apply to the keys with a prefix, for these keys under the prefix target. It pins
-// no other keys: of a pin of eu/, the restore of eu/orders/ as old/ makes one of old/. Of two pins with the same prefix
-// the first one counts.
-func writtenPins(all []*pins.Pin, prefix, target string) (*pins.Set, error) {
-	var written []*pins.Pin
-	var enclosing pins.Pin
-	for _, pin := range all {
+// no other keys: of a pin of eu/, the restore of eu/orders/ as old/ makes one of old/. A pin by nodes of eu/orders/
+// counts only where it is present, and elsewhere the locality around it does.
+func writtenPins(present, saved *pins.Set, prefix, target string) (*pins.Set, error) {
+	var written, enclosing []*pins.Pin
+	for _, pin := range slices.Concat(present.All(), saved.All()) {
 		if rest, found := strings.CutPrefix(pin.Prefix, prefix); found && rest != "" {
 			renamed := *pin
 			renamed.Prefix = target + rest
 			written = append(written, &renamed)
-		} else if strings.HasPrefix(prefix, pin.Prefix) && len(pin.Prefix) > len(enclosing.Prefix) {
-			enclosing = *pin
+		} else if strings.HasPrefix(prefix, pin.Prefix) {
+			enclosing = append(enclosing, pin)
 		}
 	}
-	if enclosing.Prefix != "" {
-		enclosing.Prefix = target[:min(len(target), pins.PrefixBytesMax)]
-		written = append(written, &enclosing)
+	around, err := pins.NewSet(enclosing...)
+	if err != nil {
+		return nil, err
+	}
+	pin := cmp.Or(around.Find(prefix), around.Enclosing(prefix))
+	if pin != nil && (prefix != target || !present.Has(pin)) {
+		pin = around.Binding(pin)
+	}
+	if pin != nil {
+		renamed := *pin
+		renamed.Prefix = target[:min(len(target), pins.PrefixBytesMax)]
+		written = append(written, &renamed)
 	}
 	return pins.NewSet(written...)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/kiloraft/kiloraft/backup/repository"
 	"github.com/kiloraft/kiloraft/migrate/bulkload"
 	"github.com/kiloraft/kiloraft/placement/pins"
+	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/kit/clustertest"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
@@ -63,8 +64,9 @@ func (s *site) expectPins(want string) {
 }
 
 func TestPinsFollowTheWrittenKeys(t *testing.T) {
-	all := []*pins.Pin{{Prefix: "a/", Locality: "r=now"}, {Prefix: "a/", Locality: "r=before"},
-		{Prefix: "a/b/", Locality: "r=b"}, {Prefix: "c/", Locality: "r=c"}}
+	present := must(pins.NewSet(&pins.Pin{Prefix: "a/", Locality: "r=now"}))
+	saved := must(pins.NewSet(&pins.Pin{Prefix: "a/", Locality: "r=before"}, &pins.Pin{Prefix: "a/b/", Locality: "r=b"},
+		&pins.Pin{Prefix: "c/", Locality: "r=c"}))
 	for names, want := range map[[2]string]string{
 		{"", ""}:         "a/:r=now a/b/:r=b c/:r=c",
 		{"a/", "a/"}:     "a/:r=now a/b/:r=b",
@@ -73,8 +75,26 @@ func TestPinsFollowTheWrittenKeys(t *testing.T) {
 		{"a/b/c", "x"}:   "x:r=b",
 		{"d/", "a/"}:     "",
 	} {
-		if got := pinsText(must(writtenPins(all, names[0], names[1]))); got != want {
+		if got := pinsText(must(writtenPins(present, saved, names[0], names[1]))); got != want {
 			t.Errorf("%q: %q, want %q", names, got, want)
+		}
+	}
+}
+
+func TestKeysOfAPinByNodesStayInTheLocalityAroundIt(t *testing.T) {
+	hot := &pins.Pin{Prefix: "eu/hot/", Nodes: []shard.NodeID{1, 2, 3}}
+	saved := must(pins.NewSet(&pins.Pin{Prefix: "eu/", Locality: "r=eu"}, hot))
+	for _, c := range []struct {
+		name         string
+		present      *pins.Set
+		target, want string
+	}{
+		{"another cluster", nil, "eu/hot/", "eu/hot/:r=eu"},
+		{"another name", saved, "old/", "old/:r=eu"},
+		{"in place", saved, "eu/hot/", "eu/hot/:"},
+	} {
+		if got := pinsText(must(writtenPins(c.present, saved, "eu/hot/", c.target))); got != c.want {
+			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
 	}
 }

@@ -92,7 +92,10 @@ func planPins(wanted, present *pins.Set, copied []*pins.Pin) (plan PinPlan, err 
 	}
 	for _, p := range kept {
 		w := cmp.Or(wanted.Find(p.Prefix), wanted.Enclosing(p.Prefix))
-		if w != nil && w.Locality != "" && !isWithin(p, w) {
+		if w != nil && w.Prefix == p.Prefix && w.Locality == "" && p.Locality == "" {
+			continue // both clusters have chosen nodes for these keys
+		}
+		if w = wanted.Binding(w); w != nil && !isWithin(p, w) {
 			return plan, conflictError(w, p)
 		}
 	}
@@ -246,7 +249,7 @@ func hasGap(shards []*pb.ShardInfo) bool {
 }
 
 // findOutside returns the present pins of the shards that cannot take their wanted keys yet: they have to be split, or
-// have a replica outside the wanted locality.
+// have a replica outside the wanted locality, on a node that their pin does not name.
 func findOutside(wanted, present *pins.Set, nodes []*pb.NodeInfo, shards []*pb.ShardInfo) map[*pins.Pin]bool {
 	localities := map[uint64]shard.Locality{}
 	for _, n := range nodes {
@@ -257,9 +260,12 @@ func findOutside(wanted, present *pins.Set, nodes []*pb.NodeInfo, shards []*pb.S
 		span := shard.Span{Start: s.Descriptor_.GetStart(), End: s.Descriptor_.GetEnd()}
 		_, boundaries := present.Locate(span)
 		wanted.Parts(span, func(i int, part shard.Span) {
-			locality := wanted.All()[i].Locality
-			isOutside := func(r *pb.Replica) bool { return !placement.InLocality(localities[r.Node], locality) }
-			if locality != "" && (len(boundaries) > 0 || slices.ContainsFunc(s.Descriptor_.GetReplicas(), isOutside)) {
+			binding, own := wanted.Binding(wanted.All()[i]), present.Of(part)
+			isOutside := func(r *pb.Replica) bool {
+				isNamed := own != nil && slices.Contains(own.Nodes, shard.NodeID(r.Node))
+				return !isNamed && !placement.InLocality(localities[r.Node], binding.Locality)
+			}
+			if binding != nil && (len(boundaries) > 0 || slices.ContainsFunc(s.Descriptor_.GetReplicas(), isOutside)) {
 				present.Parts(part, func(k int, _ shard.Span) { outside[present.All()[k]] = true })
 			}
 		})

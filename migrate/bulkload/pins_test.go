@@ -39,6 +39,7 @@ func TestPlanPins(t *testing.T) {
 		{"another locality", "a/:r=eu", "a/:r=us", "", "refused"},
 		{"a pin to nodes", "a/:r=eu", "a/:", "", "refused"},
 		{"a nested pin elsewhere", "a/:r=eu", "a/b/:r=us", "", "refused"},
+		{"a pin elsewhere for keys of a pin to nodes", "a/:r=eu a/b/:", "a/b/:r=us", "", "refused"},
 		{"an enclosing pin inside", "a/b/:r=eu", "a/:r=eu", "", ""},
 		{"an enclosing pin elsewhere", "a/b/:r=eu", "a/:r=us", "", "refused"},
 		{"a wider enclosing pin", "a/b/:r=eu,z=1", "a/:r=eu", "", "+a/b/:r=eu,z=1"},
@@ -82,6 +83,19 @@ func TestAShardIsOutsideUntilItIsSplitAndHasLostItsLastLearner(t *testing.T) {
 			Replicas: []*pb.Replica{{Node: 1}, {Node: c.learner, Role: uint32(shard.Learner)}}}
 		if got := findOutside(set, set, nodes, []*pb.ShardInfo{{Descriptor_: d}}); (len(got) > 0) != c.outside {
 			t.Errorf("%+v: %v", c, got)
+		}
+	}
+}
+
+func TestKeysOfAPinToNodesWaitForTheLocalityAroundIt(t *testing.T) {
+	wanted := parsePins(t, "a:r=eu ab:")
+	nodes := []*pb.NodeInfo{{Id: 1, Locality: "r=us"}}
+	d := &pb.Descriptor{Start: shard.UserKey([]byte("ab")), End: shard.UserKey([]byte("ac")),
+		Replicas: []*pb.Replica{{Node: 1}}}
+	for present, outside := range map[string]bool{"a:r=eu": true, "a:r=eu ab:": false} {
+		got := findOutside(wanted, parsePins(t, present), nodes, []*pb.ShardInfo{{Descriptor_: d}})
+		if (len(got) > 0) != outside {
+			t.Errorf("with %s: %v", present, got)
 		}
 	}
 }

@@ -98,6 +98,15 @@ func (s *Set) Enclosing(prefix string) *Pin {
 	return nil
 }
 
+// Binding returns the pin by locality that binds the keys of a pin: itself, or the longest one around it; nil: there is
+// none. So a pin of eu/hot/ by nodes is repaired within the locality of eu/. The pin may be nil.
+func (s *Set) Binding(pin *Pin) *Pin {
+	for pin != nil && pin.Locality == "" {
+		pin = s.Enclosing(pin.Prefix)
+	}
+	return pin
+}
+
 // Has reports whether the set has an equal pin.
 func (s *Set) Has(p *Pin) bool { return slices.ContainsFunc(s.All(), p.Equal) }
 
