@@ -131,7 +131,7 @@ func (p *prefixView) isChanging(s *placement.Shard) bool {
 		if p.reports[uint64(r.Node)] == nil {
 			return false
 		}
-		changing = changing || r.Role != shard.Voter
+		changing = changing || (r.Role != shard.Voter && p.mayVote(uint64(r.Node))) // an etcd learner stays one
 	}
 	return changing && !p.placement().GetPaused()
 }

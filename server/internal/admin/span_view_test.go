@@ -122,11 +122,16 @@ func TestTheScatterOfAPrefixIsNotDoneWhileSkippedShardsMatter(t *testing.T) {
 	even := slices.Repeat([][]uint64{{1, 2, 3}, {4, 5, 6}}, 3)
 	paused := withMoves(newRowView(nil, crowded...), 6)
 	paused.reports[1].Placement = &pb.PlacementReport{Term: 1, Paused: true}
+	learners := withMoves(newRowView(nil, crowded...), 6)
+	for id := shard.NodeID(4); id <= 6; id++ {
+		learners.roster = append(learners.roster, catalog.Member{ID: id, Role: catalog.Learning})
+	}
 	for _, c := range []struct {
 		name string
 		v    *clusterView
 		want string
 	}{
+		{"the learners are those of etcd's members", learners, "fail"},
 		{"all shards move", withMoves(newRowView(nil, crowded...), 6), "wait"},
 		{"most shards move", withMoves(newRowView(nil, crowded...), 5), "repeat"},
 		{"the moves are paused", paused, "fail"},
