@@ -35,9 +35,8 @@ func (s *Store) newPutLeases(q *shard.Request, c *shard.Command) *putLeases {
 		return nil
 	}
 	l := &putLeases{then: then, otherwise: otherwise}
-	// The sender may have heard before this node that authentication is enabled.
-	namesUser := q.User != "" && s.gate.IsActive(clusterversion.V15)
-	if !namesUser && !s.cfg.ChecksLeaseRights() {
+	// The sender may have heard before this node of the cluster version, or that authentication is enabled.
+	if q.User == "" && !s.cfg.ChecksLeaseRights() {
 		return l
 	}
 	if c.Kind == shard.KindPut {
@@ -138,7 +137,11 @@ func (a *revisionAllocator) checkLeases() {
 		a.leasesChecked(nil, nil)
 		return
 	}
-	a.r.store.askDead(ids, a.batch, a.leasesChecked)
+	a.beginLeaseCheck()
+	a.r.store.askDead(ids, a.batch, func(dead []shard.LeaseID, err error) {
+		a.overtaken = a.endLeaseCheck()
+		a.leasesChecked(dead, err)
+	})
 }
 
 // earlyChecksHold reports whether all puts of batch have named their keys, and no lease has ended from then until a

@@ -15,6 +15,7 @@ type putLeasesTest struct {
 	alive shard.LeaseID
 	err   error
 	calls int
+	delay time.Duration // of each answer
 }
 
 func newPutLeasesTest(t *testing.T) *putLeasesTest {
@@ -27,6 +28,10 @@ func newPutLeasesTest(t *testing.T) *putLeasesTest {
 func (h *putLeasesTest) Dead(ids []shard.LeaseID, done func([]shard.LeaseID, error)) {
 	h.calls++
 	dead := slices.DeleteFunc(ids, func(id shard.LeaseID) bool { return id == h.alive })
+	if h.delay > 0 {
+		h.env.After(h.delay, func() { done(dead, h.err) })
+		return
+	}
 	h.env.Submit(func() { done(dead, h.err) })
 }
 

@@ -9,15 +9,16 @@ package replica
 // A batch is stuck from stuckAfter after it has asked for its revisions. A read of its keys then finds it in one of two
 // states:
 //
-//   - It has its revisions, and may be in the log. The read waits for the outcome.
-//   - It has none, although the oracle may have allocated them. Reads must not depend on the meta shard, so the read
-//     goes on, and the batch gives up these revisions when they arrive. If the last batch had to do that too, the read
-//     is refused instead, so that a slow oracle does not starve the writes.
+//   - It may be in the log. The read waits for the outcome.
+//   - It waits for the oracle, which may have allocated its revisions, or for the lessor. Reads must not depend on the
+//     meta shard, so the read goes on, and the batch gives up these revisions. If the batch just before it had to do
+//     that too, the read is refused instead, so that a slow meta shard does not starve the writes.
 //
 // A new leader serves no read before the writes of earlier terms have their outcome. The parts of a transaction block
 // reads from before its revision is allocated.
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
@@ -33,8 +34,9 @@ const (
 
 // batchAge says from when a batch is stuck, and for which keys. The zero value is that of no batch.
 type batchAge struct {
-	stuckAt time.Duration
-	written shard.KeyFilter
+	stuckAt   time.Duration
+	written   shard.KeyFilter
+	protected bool // no read overtakes it, because the batch just before it had to give up its revisions
 }
 
 func (b batchAge) holdsUp(rd *read) bool {
@@ -45,40 +47,61 @@ func (b batchAge) holdsUp(rd *read) bool {
 	return b.stuckAt != 0 && rd.arrivedAt >= b.stuckAt && b.written.MayMeet(&read)
 }
 
-// allocationWatchdog follows the allocation in flight of a revisionAllocator, whose lock guards it.
+// allocationWatchdog follows the batch of a revisionAllocator while it waits for the meta shard. The allocator's lock
+// guards it.
 type allocationWatchdog struct {
 	batchAge
-	overtaken     bool // by a read, while the batch was stuck
-	lastOvertaken bool // the allocation before this one was, and has given up its revisions
+	overtaken    bool          // by a read, while the batch was stuck
+	protectUntil time.Duration // the next batch is protected if it begins earlier
 }
 
 // beginAllocationLocked is called before batch asks for its revisions.
 func (a *revisionAllocator) beginAllocationLocked(now time.Duration) {
-	age := batchAge{stuckAt: now + stuckAfter, written: shard.EmptyKeyFilter()}
+	age := batchAge{stuckAt: now + stuckAfter, written: shard.EmptyKeyFilter(), protected: now < a.watchdog.protectUntil}
 	for _, w := range a.batch {
 		age.written.Add(w.key)
 	}
-	a.watchdog.batchAge = age
+	a.watchdog = allocationWatchdog{batchAge: age}
 	a.publishStuckAtLocked()
 }
 
-// endAllocationLocked takes the error of the allocation, and returns the batch's age and error.
-func (a *revisionAllocator) endAllocationLocked(err error) (batchAge, error) {
-	age, givesUp := a.watchdog.batchAge, err == nil && a.watchdog.overtaken
-	a.watchdog = allocationWatchdog{lastOvertaken: givesUp}
-	if givesUp {
-		return age, shard.ErrNoRevision
+// endWatchdogLocked is called when the meta shard has answered, or has failed to.
+func (a *revisionAllocator) endWatchdogLocked() (_ batchAge, overtaken bool) {
+	dog := a.watchdog
+	a.watchdog = allocationWatchdog{}
+	return dog.batchAge, dog.overtaken
+}
+
+// giveUpLocked notes that a batch does not use the revisions that it has got.
+func (a *revisionAllocator) giveUpLocked() {
+	a.watchdog.protectUntil = a.r.store.slow.now() + stuckAfter
+}
+
+// beginLeaseCheck hands batch, which is the last flight, back to the watchdog until the lessor has answered.
+func (a *revisionAllocator) beginLeaseCheck() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	f := &a.flights[len(a.flights)-1]
+	a.watchdog.batchAge, f.age = f.age, batchAge{}
+}
+
+// endLeaseCheck reports whether a read has overtaken batch since beginLeaseCheck.
+func (a *revisionAllocator) endLeaseCheck() (overtaken bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.flights[len(a.flights)-1].age, overtaken = a.endWatchdogLocked(); overtaken {
+		a.giveUpLocked()
 	}
-	return age, err
+	return overtaken
 }
 
 // publishStuckAtLocked is called when the oldest batch may have changed.
 func (a *revisionAllocator) publishStuckAtLocked() {
-	oldest := a.watchdog.batchAge
+	oldest := a.watchdog.stuckAt
 	if len(a.flights) > 0 {
-		oldest = a.flights[0].age
+		oldest = cmp.Or(a.flights[0].age.stuckAt, oldest)
 	}
-	a.stuckAt.Store(int64(oldest.stuckAt))
+	a.stuckAt.Store(int64(oldest))
 }
 
 // meetStuckWrites returns the revision up to which a read of the latest state has to wait for writes, or 0. It may
@@ -91,7 +114,7 @@ func (a *revisionAllocator) meetStuckWrites(rd *read) (awaited shard.Revision, e
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if dog := &a.watchdog; dog.holdsUp(rd) {
-		if dog.lastOvertaken {
+		if dog.protected {
 			return 0, shard.ErrBusy
 		}
 		dog.overtaken = true

@@ -71,6 +71,39 @@ func TestALateRevisionIsNotUsedAfterARead(t *testing.T) {
 	h.checkIdle()
 }
 
+func TestAReadDoesNotWaitForTheLessor(t *testing.T) {
+	h := newPutLeasesTest(t)
+	h.revisions.held = true
+	write := h.send(target(7), writesWithLease()["c"])
+	h.settleAll(time.Millisecond)
+	h.delay, h.revisions.held = 2*router.WatchStartWaitMax, false
+	h.revisions.release(t)
+	h.env.Advance(router.WatchStartWaitMax)
+	if p := h.readLatest(get("\x02c")).response(t); p.Err != nil || p.Result.Found {
+		t.Fatalf("the read returns %+v", p)
+	}
+	h.settleAll(h.delay)
+	if err := write.response(t).Err; !errors.Is(err, shard.ErrNoRevision) {
+		t.Errorf("the overtaken write returns %v", err)
+	}
+	h.expectContent("")
+	h.checkIdle()
+}
+
+func TestOnlyTheNextBatchIsProtectedFromReads(t *testing.T) {
+	h := newTransactionTest(t)
+	for range 2 {
+		h.revisions.held = true
+		h.send(target(7), put("\x02c", "v"))
+		h.env.Advance(router.WatchStartWaitMax)
+		if err := h.readLatest(get("\x02c")).response(t).Err; err != nil {
+			t.Fatal(err)
+		}
+		h.revisions.release(t)
+		h.settleAll(time.Minute)
+	}
+}
+
 // The oracle may have been deposed since such a write arrived.
 func TestAnOldArrivalNeedsARollCall(t *testing.T) {
 	h := newArrivalTest(t, inOneZone, 3)
