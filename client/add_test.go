@@ -103,6 +103,25 @@ func TestAnAddGivesANewKeyItsLease(t *testing.T) {
 	}
 }
 
+// Such batches also work below cluster version 16.
+func TestAnAddToAPresentKeyNeedsNoLease(t *testing.T) {
+	c, stop := exampleClient()
+	defer stop()
+	ctx, key := t.Context(), []byte("counter")
+	revision, ended := must(c.Put(ctx, key, []byte("1"))), must(c.Grant(ctx, time.Hour)).ID
+	check(c.Revoke(ctx, ended))
+	add := []client.BatchOp{client.AddOp(key, 1)}
+	for i, q := range []client.BatchRequest{
+		{Compares: []client.Compare{{Key: key, If: client.IfRevision(revision)}}, Then: add},
+		{Compares: []client.Compare{{Key: key, If: client.IfPresent()}}, Then: add},
+		{Compares: []client.Compare{{Key: key, If: client.IfAbsent()}}, Else: add},
+	} {
+		if _, err := c.Batch(ctx, q, client.WithLease(ended)); err != nil {
+			t.Errorf("batch %d: %v", i, err)
+		}
+	}
+}
+
 // A node of cluster version 14 cannot decode an add.
 func TestAddOnAnOlderNode(t *testing.T) {
 	cluster, c := openCluster(t, 1)

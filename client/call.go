@@ -1,7 +1,6 @@
 package client
 
 import (
-	"bytes"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -79,23 +78,39 @@ func attach(cmd *shard.Command, lease LeaseID) {
 	if cmd.Kind != shard.KindBatch {
 		cmd.Lease = lease
 	}
-	for i := range cmd.Then {
-		if o := &cmd.Then[i]; o.StoresValue() && o.Lease == 0 {
-			o.Lease = lease
-		}
-	}
-	for i := range cmd.Else {
-		if o := &cmd.Else[i]; o.StoresValue() && o.Lease == 0 && !addsToPresentKey(o, cmd.Compares) {
+	attachToList(cmd.Then, lease, presentKeys(cmd, true))
+	attachToList(cmd.Else, lease, presentKeys(cmd, false))
+}
+
+// attachToList leaves out the adds that cannot create their keys. These need no lease, and thus neither one that is
+// alive nor cluster version 16.
+func attachToList(ops []shard.BatchOp, lease LeaseID, present map[string]bool) {
+	for i := range ops {
+		switch o := &ops[i]; {
+		case o.IsWrite() && !o.StoresValue():
+			present = nil
+		case o.StoresValue() && o.Lease == 0 && !(o.Kind == shard.KindAdd && present[string(o.Key)]):
 			o.Lease = lease
 		}
 	}
 }
 
-// addsToPresentKey reports whether an operation of Else is an add that cannot create its key. It needs no lease, and
-// thus neither one that is alive nor cluster version 16.
-func addsToPresentKey(o *shard.BatchOp, compares []shard.Compare) bool {
-	return o.Kind == shard.KindAdd && len(compares) == 1 &&
-		compares[0].Kind == shard.CompareAbsent && bytes.Equal(compares[0].Key, o.Key)
+// presentKeys returns keys that have a value when the compares of a batch hold, or when they do not. It returns nil if
+// the batch has no add.
+func presentKeys(cmd *shard.Command, held bool) (present map[string]bool) {
+	if !cmd.HasAdd() {
+		return nil
+	}
+	present = map[string]bool{}
+	for _, c := range cmd.Compares {
+		switch c.Kind {
+		case shard.CompareValue, shard.CompareRevision, shard.ComparePresent:
+			present[string(c.Key)] = held
+		case shard.CompareAbsent:
+			present[string(c.Key)] = !held && len(cmd.Compares) == 1
+		}
+	}
+	return present
 }
 
 // do carries out one command and frees x.
