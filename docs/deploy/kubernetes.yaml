@@ -18,7 +18,7 @@
 # cluster. Each pod needs a separate Kubernetes node. Before you decrease replicas, decommission the affected nodes
 # (kiloraft node decommission). Afterward, delete their volume claims, because a decommissioned store cannot rejoin.
 #
-# Generated from the chart by `make manifests`. Checksum: c092ad64d0ed
+# Generated from the chart by `make manifests`. Checksum: d9632ab8ff25
 apiVersion: v1
 kind: Service
 metadata:
@@ -45,7 +45,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: kiloraft
-  annotations: {kiloraft/rollout: "41b5e586ee235c53"}
+  annotations: {kiloraft/rollout: "601de6efae887549"}
 spec:
   serviceName: kiloraft
   replicas: 3
