@@ -58,7 +58,7 @@ func newPinStatusRecord(info *kiloraftpb.PinInfo) pinStatusRecord {
 
 func placementPinCommand(cc *cli.Context) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "pin --prefix PREFIX (--nodes IDS | --locality TIERS) [--leader NODE|TIERS]",
+		Use:   "pin --prefix PREFIX (--nodes IDS | --locality TIERS) [--leader NODE]",
 		Short: "Keep the shards of a prefix on chosen nodes",
 		Long: "Keep the shards of a prefix on chosen nodes. Placement splits shards at both ends of the prefix, " +
 			"moves their replicas, and balances the other shards around them. The pin replaces an earlier one of the " +

@@ -24,8 +24,7 @@ func kvAddCommand(cc *cli.Context) *cobra.Command {
 			"with `kv put`. A missing key counts as 0, and gets the --ttl or --lease, while an existing key keeps its own. " +
 			"If the key has any other value or the sum would overflow, nothing is written and the exit code is 1." +
 			cli.KeyHelp,
-		Example: `  kiloraft kv add visits
-  kiloraft kv add requests/alice --ttl 1m
+		Example: `  kiloraft kv add requests/alice --ttl 1m
   kiloraft kv add stock/17 -5 -o json`,
 		Args:        cli.ArgumentNames(1, "KEY", "DELTA"),
 		Annotations: map[string]string{cli.ValueAnnotation: "DELTA"},
