@@ -88,7 +88,7 @@ func TestUndoDelete(t *testing.T) {
 	files, o := s.files.Clone(), PrefixOptions{Prefix: []byte("p/")}
 	dry := s.from(files, before)
 	dry.DryRun = true
-	expectCounts(t, dry, o, Counts{Written: 1201, Unchanged: 1, Kept: 1, LeaseEnded: 1})
+	expectCounts(t, dry, o, Counts{Written: 1201, Unchanged: 1, WrittenBack: 1, Kept: 1, LeaseEnded: 1})
 	if got := s.text("p"); got != "p/k/differs=2 p/k/new=2 p/k/same=1" {
 		t.Fatalf("after the dry run: %.200s", got)
 	}
@@ -102,7 +102,7 @@ func TestUndoDelete(t *testing.T) {
 		t.Errorf("%d of %d range files were read for a third of the keys", read, all)
 	}
 
-	if result := expectCounts(t, s.from(files, before), o, Counts{Written: 1201, Unchanged: 1, Kept: 1, LeaseEnded: 1}); result.Keys != 1204 {
+	if result := expectCounts(t, s.from(files, before), o, Counts{Written: 1201, Unchanged: 1, WrittenBack: 1, Kept: 1, LeaseEnded: 1}); result.Keys != 1204 {
 		t.Errorf("%+v", result)
 	}
 	if got := s.text("p/k/") + s.text("p0"); got != "p/k/alive=1 p/k/differs=2 p/k/new=2 p/k/same=1" || s.scan("p/k/alive", 0)[0].Lease != alive {
@@ -114,9 +114,9 @@ func TestUndoDelete(t *testing.T) {
 	if events, err := nextEvents(ctx, s.root, "p/k/alive", deleted+1); len(events) != 1 {
 		t.Errorf("a watch sees %v, %v", events, err)
 	}
-	expectCounts(t, s.from(files, before), o, Counts{Unchanged: 1202, Kept: 1, LeaseEnded: 1})
+	expectCounts(t, s.from(files, before), o, Counts{Unchanged: 1202, WrittenBack: 1202, Kept: 1, LeaseEnded: 1})
 	o.Overwrite = true
-	expectCounts(t, s.from(files, before), o, Counts{Replaced: 1, Unchanged: 1202, LeaseEnded: 1})
+	expectCounts(t, s.from(files, before), o, Counts{Replaced: 1, Unchanged: 1202, WrittenBack: 1202, LeaseEnded: 1})
 	expectCounts(t, s.from(files, before), PrefixOptions{Prefix: []byte("p/k/"), As: []byte("copy-")}, Counts{Written: 3, LeaseEnded: 1})
 	if got := s.text("copy") + " " + s.text("p/k/d"); got != "copy-alive=1 copy-differs=1 copy-same=1 p/k/differs=1" || len(s.unfinished()) > 0 {
 		t.Error(got, s.unfinished())
@@ -124,13 +124,13 @@ func TestUndoDelete(t *testing.T) {
 
 	undoRevoke, warned := s.from(files, before), ""
 	undoRevoke.Warn = func(text string) { warned += text }
-	expectCounts(t, undoRevoke, o, Counts{Unchanged: 1203, LeaseEnded: 1})
+	expectCounts(t, undoRevoke, o, Counts{Unchanged: 1203, WrittenBack: 1203, LeaseEnded: 1})
 	if !strings.Contains(warned, "--drop-ended-leases") {
 		t.Errorf("a key is left out with the warning %q", warned)
 	}
 	s.deleteAll("p/k/alive")
 	o.DropEndedLeases = true
-	expectCounts(t, undoRevoke, o, Counts{Written: 2, Unchanged: 1202})
+	expectCounts(t, undoRevoke, o, Counts{Written: 2, Unchanged: 1202, WrittenBack: 1202})
 	if s.scan("p/k/ended", 0)[0].Lease != 0 || s.scan("p/k/alive", 0)[0].Lease != alive {
 		t.Errorf("the keys are %+v", s.scan("p/k/", 0))
 	}
