@@ -10,18 +10,19 @@ import (
 func TestReadEndsBesideAStreamOfParts(t *testing.T) {
 	for name, read := range map[string]shard.Command{
 		"get":   get("\x02g"),
-		"scan":  scan("\x02f", "\x02m"),
+		"scan":  scan("\x02f", "\x02k"),
 		"batch": {Kind: shard.KindBatch, Then: []shard.BatchOp{{Kind: shard.KindGet, Key: []byte("\x02g")}}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := newTransactionTest(t)
 			g := h.groups[1]
+			h.do(g, put("\x02l", "v")) // the shard has a revision that the read could choose too early
 			h.do(g, preparePuts(60, false, "g"))
 			a := h.send(target(8), read)
 			h.settle(resolveDelay, g)
 
 			h.do(g, preparePuts(61, false, "h")) // it is not of the first try, but may write below revision 500
-			h.env.Drain()
+			h.settle(resolveDelay, g)
 			a.pending(t)
 			g.addToLog(t, 0, resolvePart(60, "g", 500))
 			g.addToLog(t, 0, preparePuts(62, false, "g"))
