@@ -22,6 +22,9 @@ func (n *Nemesis) canLoseDisk(node *Node) bool {
 		if !majorityWithout(&d, without, shard.Outgoing) || !majorityWithout(&d, without, shard.Incoming) || hasOnlyLearner(&d, node.ID) {
 			return false
 		}
+		if mayPromoteBesideLostVoter(&d, without) {
+			return false
+		}
 		for _, s := range n.swaps {
 			if !majorityWithout(new(s.appliedTo(d)), without, shard.Incoming) {
 				return false
@@ -37,6 +40,14 @@ func (n *Nemesis) canLoseDisk(node *Node) bool {
 func hasOnlyLearner(d *shard.Descriptor, node shard.NodeID) bool {
 	r, there := d.ReplicaOn(node)
 	return countVoters(d.Replicas) == 1 && there && r.Role == shard.Learner
+}
+
+// mayPromoteBesideLostVoter reports whether some nodes have both a learner and as many voters as a shard can lose. Until
+// placement has noticed the loss of either, it may replace a healthy voter by that learner.
+func mayPromoteBesideLostVoter(d *shard.Descriptor, lost []shard.NodeID) bool {
+	gone := slices.DeleteFunc(slices.Clone(d.Replicas), func(r shard.Replica) bool { return !slices.Contains(lost, r.Node) })
+	voters := countVoters(gone)
+	return voters > 0 && voters < len(gone) && 2*(voters+1) >= countVoters(d.Replicas)
 }
 
 // majorityWithout reports whether a majority of the voters is left without some nodes. half is
