@@ -82,7 +82,7 @@ func countVoters(d *shard.Descriptor) (n int) {
 
 // joinBatch hands the write to the allocator, after its roll call if it needs one. Later writes may overtake it.
 func (w *write) joinBatch() {
-	if !w.needsCall {
+	if !w.needsCall || w.validates() {
 		w.r.allocator.add(w)
 		return
 	}
@@ -105,11 +105,28 @@ func (w *write) startCall() {
 	}
 }
 
-// arrival returns that of all writes of the batch.
-func (a *revisionAllocator) arrival() rollcall.Arrival {
+// arrival returns that of all writes of the batch. Any arrival will do for the last ones, whose validation confirms
+// this node's oracle afterwards (validate.go).
+func (a *revisionAllocator) arrival(validating int) rollcall.Arrival {
 	all := a.batch[0].arrival
-	for _, w := range a.batch[1:] {
+	for _, w := range a.batch[1:max(len(a.batch)-validating, 1)] {
 		all = all.Join(w.arrival)
 	}
+	if validating == 0 || all.IsZero() {
+		return all
+	}
+	if a.unconfirmedTerm = a.r.store.oracleTerm(); a.unconfirmedTerm == 0 {
+		return rollcall.Arrival{}
+	}
 	return all
+}
+
+// oracleTerm returns the term in which this node leads the meta shard, or 0.
+func (s *Store) oracleTerm() uint64 {
+	if meta, here := s.replicas.get(shard.MetaID); here {
+		if l := meta.leadership.Load(); l.Leading {
+			return l.Term
+		}
+	}
+	return 0
 }

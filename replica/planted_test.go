@@ -95,6 +95,8 @@ func TestPlantedBugsFailTheirTests(t *testing.T) {
 		{Bug: planted.ScanWaitsForPageOnly, Test: TestPagedScanAcrossAPart},
 		{Bug: planted.SnapshotWithoutParts, Test: TestSnapshotCarriesParts},
 		{Bug: planted.DigestPassesParts, Test: TestDigestAmidParts},
+		{Bug: planted.PassedDecisionStays, Test: TestReadDoesNotWaitForTheRevisionOfADecision},
+		{Bug: planted.OracleNotConfirmed, Test: TestValidationConfirmsTheOracle},
 		{Bug: planted.RevisionChosenEarly, Test: TestReadEndsBesideAStreamOfParts},
 		{Bug: planted.NobodyGivesWay, Test: TestTransactionsInACircle},
 		{Bug: planted.StaleScan, Test: TestSearchAnswersForClosedShardsOnly},

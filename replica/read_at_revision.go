@@ -22,7 +22,7 @@ import (
 // revision may still be on its way. Only the leader can rule that out:
 //
 //	1  know that R was allocated
-//	2  wait for the own writes that may have a revision up to R
+//	2  wait for the own writes that may have a revision up to R, and one of the keys to read
 //	3  confirm the leadership, and wait until the commit index is applied
 //	4  open the view
 //
@@ -110,6 +110,12 @@ func (s *Store) ReadStale(key []byte, done func(row shard.Row, at shard.Revision
 		res := p.Result.Clone()
 		done(shard.Row{Key: key, Value: res.Value, Revision: res.Revision, KeyMeta: res.KeyMeta}, c.Revision, p.Err)
 	})
+}
+
+// namesKeysAtRevision reports whether the read has a revision, and needs only the writes of the keys that it names.
+func (rd *read) namesKeysAtRevision() bool {
+	c := &rd.command
+	return c.Revision != 0 && (c.Kind == shard.KindGet || c.Kind == shard.KindBatch || c.Kind == shard.KindEvaluate)
 }
 
 // coveredBy reports whether a view of a replica with this last revision has all that the read

@@ -22,6 +22,10 @@ func (rd *read) waitForParts() {
 		rd.fail(r.notLeader())
 		return
 	}
+	if rd.command.Validation {
+		rd.fail(shard.ErrConflict)
+		return
+	}
 	if c := &rd.command; c.Revision == 0 && (c.Kind == shard.KindGet || c.Kind == shard.KindScan || c.Kind == shard.KindBatch) {
 		rd.chooseRevision()
 	}

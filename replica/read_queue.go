@@ -25,6 +25,9 @@ type readQueue struct {
 	scanBacklog readBacklog
 }
 
+// validatedAsGetsMax is the number of keys up to which a validation shares its view with gets.
+const validatedAsGetsMax = 16
+
 func (q *readQueue) init(s *Store) {
 	q.store, q.serveScan = s, q.scanStep
 	// Together they leave a quarter of the pool to the timers and to its other users.
@@ -56,6 +59,8 @@ func (q *readQueue) addAll(reads []*read) {
 		rd.queuedAt, rd.servedAt = now, 0
 		switch kind := rd.command.Kind; {
 		case kind == shard.KindGet, kind == shard.KindGetChanged, kind == shard.KindFindLeased:
+			gets = append(gets, rd)
+		case rd.command.Validation && rd.command.Elements() <= validatedAsGetsMax && !rd.command.HasRanges():
 			gets = append(gets, rd)
 		case rd.r.shardID == shard.MetaID: // routing must not wait behind the scans of users
 			q.batches.add(rd)

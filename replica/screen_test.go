@@ -85,7 +85,8 @@ func TestLoserOfARaceLearnsARevision(t *testing.T) {
 	}{
 		"in the log":      {putsIfAbsent(1, "g", "h", "i"), 1, 2},
 		"in the decision": {putsIfAbsent(1, "g", "h", "n"), 1, 2},
-		"in a prepare":    {putsIfAbsent(1, "n", "h", "c"), 2, 1},
+		"in a prepare":    {putsIfAbsent(1, "n", "h", "o"), 2, 1},
+		"in a validation": {putsIfAbsent(1, "n", "h", "c"), 2, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := newTransactionTest(t)

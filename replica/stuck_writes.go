@@ -19,6 +19,7 @@ package replica
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
@@ -32,19 +33,18 @@ const (
 	arrivalAgeMax = 500 * time.Millisecond
 )
 
-// batchAge says from when a batch is stuck, and for which keys. The zero value is that of no batch.
+// batchAge says which reads of the latest state have to heed a batch. The zero value is that of no batch.
 type batchAge struct {
 	stuckAt   time.Duration
-	written   shard.KeyFilter
+	written   *batchKeys
 	protected bool // no read overtakes it, because the batch just before it had to give up its revisions
+
+	validating int  // its last writes, which need a validation (validate.go)
+	passed     bool // a read of their keys has not waited for them
 }
 
 func (b batchAge) holdsUp(rd *read) bool {
-	var read shard.KeyFilter
-	if rd.command.Kind == shard.KindGet {
-		read = rd.command.KeyFilter()
-	}
-	return b.stuckAt != 0 && rd.arrivedAt >= b.stuckAt && b.written.MayMeet(&read)
+	return b.stuckAt != 0 && rd.arrivedAt >= b.stuckAt && b.written.meet(&rd.command)
 }
 
 // allocationWatchdog follows the batch of a revisionAllocator while it waits for the meta shard. The allocator's lock
@@ -56,13 +56,10 @@ type allocationWatchdog struct {
 }
 
 // beginAllocationLocked is called before batch asks for its revisions.
-func (a *revisionAllocator) beginAllocationLocked(now time.Duration) {
-	age := batchAge{stuckAt: now + stuckAfter, written: shard.EmptyKeyFilter(), protected: now < a.watchdog.protectUntil}
-	for _, w := range a.batch {
-		age.written.Add(w.key)
-	}
-	a.watchdog = allocationWatchdog{batchAge: age}
-	a.publishStuckAtLocked()
+func (a *revisionAllocator) beginAllocationLocked(now time.Duration, written *batchKeys, validating int) {
+	a.watchdog = allocationWatchdog{batchAge: batchAge{stuckAt: now + stuckAfter, written: written,
+		protected: now < a.watchdog.protectUntil, validating: validating}}
+	a.publishBatchesLocked()
 }
 
 // endWatchdogLocked is called when the meta shard has answered, or has failed to.
@@ -95,13 +92,15 @@ func (a *revisionAllocator) endLeaseCheck() (overtaken bool) {
 	return overtaken
 }
 
-// publishStuckAtLocked is called when the oldest batch may have changed.
-func (a *revisionAllocator) publishStuckAtLocked() {
+// publishBatchesLocked is called when a batch has begun or ended.
+func (a *revisionAllocator) publishBatchesLocked() {
 	oldest := a.watchdog.stuckAt
 	if len(a.flights) > 0 {
 		oldest = cmp.Or(a.flights[0].age.stuckAt, oldest)
 	}
 	a.stuckAt.Store(int64(oldest))
+	a.hasValidations.Store(a.watchdog.validating > 0 ||
+		slices.ContainsFunc(a.flights, func(f flight) bool { return f.age.validating > 0 }))
 }
 
 // meetStuckWrites returns the revision up to which a read of the latest state has to wait for writes, or 0. It may
@@ -130,12 +129,13 @@ func (a *revisionAllocator) meetStuckWrites(rd *read) (awaited shard.Revision, e
 // chooseArrival returns the arrival on which the allocation of batch relies, or the zero value if it needs a roll call.
 // An old arrival could get a revision from an oracle that was deposed long ago. It counts only after a recent roll
 // call, whose revision is below the floor.
-func (a *revisionAllocator) chooseArrival(now time.Duration) rollcall.Arrival {
+func (a *revisionAllocator) chooseArrival(now time.Duration, validating int) rollcall.Arrival {
+	a.unconfirmedTerm = 0
 	for _, w := range a.batch {
 		if now-max(w.enteredAt[writeArrived], a.calledAt) > arrivalAgeMax {
 			a.calledAt = now
 			return rollcall.Arrival{}
 		}
 	}
-	return a.arrival()
+	return a.arrival(validating)
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/replica/machine"
 	"github.com/kiloraft/kiloraft/shard"
@@ -22,8 +23,12 @@ type transactionTest struct {
 }
 
 func newTransactionTest(t testing.TB, adjust ...func(*Config)) *transactionTest {
+	return newTransactionTestAt(t, clusterversion.Newest, adjust...)
+}
+
+func newTransactionTestAt(t testing.TB, version clusterversion.Version, adjust ...func(*Config)) *transactionTest {
 	h := &transactionTest{}
-	h.testStore = newTestStore(t, append(adjust, func(c *Config) { c.Shards = h })...)
+	h.testStore = newTestStoreAt(t, version, append(adjust, func(c *Config) { c.Shards = h })...)
 	for i, start := range []string{"\x02b", "\x02f", "\x02m"} {
 		_, g := h.addShard(shard.ID(7+i), start, []string{"\x02f", "\x02m", "\x02z"}[i])
 		h.groups = append(h.groups, g)

@@ -4,7 +4,7 @@ package replica
 // revision of such a write. Whoever opens the watch and then reads would get the write from neither.
 //
 // The Go client and the etcd API therefore wait for such writes before they confirm a watch (router/watch_start.go).
-// A leader has two rules for when they cannot, and no other read waits:
+// A leader has two rules for when they cannot:
 //
 //   - While a write is on its way that a new subscription leaves out, reads of the subscription's keys wait for it.
 //     This serves those who read before the watch is confirmed, such as a script that has started `kiloraft watch` in
@@ -45,10 +45,12 @@ func (a *revisionAllocator) endWatchStartLocked() {
 	}
 }
 
-// confirmLatest confirms a read of the latest state, after the writes that a watch of its keys may leave out.
+// confirmLatest confirms a read of the latest state, after the writes that a watch of its keys may leave out, and those
+// that no part holds up (validate.go).
 func (rd *read) confirmLatest() {
 	a := &rd.r.allocator
 	awaited, err := a.meetStuckWrites(rd)
+	awaited = max(awaited, a.meetValidations(rd))
 	if start := a.watchStart.Load(); start != nil && mayRead(&rd.command, start.span) {
 		awaited = max(awaited, start.after)
 	}

@@ -33,6 +33,8 @@ package replica
 //	writeAllocating                     revisions, then leases (put_leases.go), then keys (previous.go)
 //	    |        ----> writeWaiting     its user was checked under an older policy than the node has heard of (policy.go)
 //	    v
+//	writeValidating -> writePreparing   only a decision, if a shard that it only reads refuses (validate.go)
+//	    v
 //	writeProposed
 //	    v
 //	writeApplied ----> writeWaiting     its revision is stale: the shard has applied a larger one before it
@@ -47,8 +49,8 @@ package replica
 //
 // Between distant nodes a write would wait half a round trip for the batch before it. So if the round trip is long, the next
 // batch may begin when the last one is proposed: an eighth of the round trip after that one began, and with at most eight in
-// flight (flights.go). On a fast network it waits, because large batches cost less CPU. Still one batch at a time
-// allocates and proposes. Two arguments need care:
+// flight (flights.go). On a fast network it waits, because large batches cost less CPU, unless only validated decisions
+// are left. Still one batch at a time allocates and proposes. Two arguments need care:
 //
 //   - What the leader reads of a key may be overwritten by a batch in flight. So a batch that overlaps another has no
 //     Header.Previous, and its guarded writes enter the log whole.
@@ -66,6 +68,7 @@ const (
 	writePostponed                    // leaves its batch for the next one, because an earlier write has its key
 	writeReading                      // has left its batch, because a compare fails; it is answered as a read
 	writeAllocating                   // its batch has asked for revisions
+	writeValidating                   // has its revision, and waits for the shards that its transaction only reads
 	writeProposed                     // belongs to the raft group
 	writeApplied                      // the state machine has carried it out or refused it
 	writeStates
@@ -82,7 +85,8 @@ const (
 	stageAllocate                // wait for the revisions
 	stageCheckLeases             // find out which leases of puts are dead (put_leases.go)
 	stageReadPrevious            // read what the writes replace (previous.go)
-	stagePropose                 // hand the writes to the group
+	stagePropose                 // hand the writes to the group, unless they need a validation
+	stageValidate                // read the other shards of those, and hand them to the group (validate.go)
 )
 
 // allocatorState says which step begins the next batch. If all stages end before advance returns, the loop of

@@ -18,6 +18,11 @@ type Share struct {
 	places     [2][]int // of Then and Else in the lists of the batch
 }
 
+// MayWrite reports whether either list of the share has a write.
+func (s *Share) MayWrite() bool {
+	return (&Command{Kind: KindBatch, Then: s.Then, Else: s.Else}).MayWrite()
+}
+
 // Share returns the part of a batch that lies in a span. Ranges are cut at its ends.
 func (c *Command) Share(span Span) Share {
 	share := [1]Share{{Span: span}}

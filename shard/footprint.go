@@ -22,6 +22,9 @@ func (c *Command) Footprint() Footprint {
 // Meets reports whether a command and that of the footprint name the same key, and one of them may write it.
 func (f *Footprint) Meets(c *Command) bool { return c.anyKeys(f.meetsKeys) }
 
+// Names reports whether the command of the footprint names one of some keys.
+func (f *Footprint) Names(r KeyRange) bool { return f.meetsKeys(r, true) }
+
 func (f *Footprint) meetsKeys(r KeyRange, written bool) bool {
 	own := f.written
 	if written {

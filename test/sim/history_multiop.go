@@ -191,6 +191,8 @@ func (h *History) batchOps(c *MultiOp, keys []string) (ops []*Op) {
 			if known {
 				o.Revision = res.Revision + shard.Revision(ran[i].Offset)
 			}
+		case o.Kind == shard.KindScan:
+			continue // the model has checked it
 		case !known:
 			continue // an undetermined delete that is in no log did not happen
 		case o.Kind == shard.KindAdd && e != nil:
@@ -239,6 +241,9 @@ func (c *MultiOp) compareOps(ran []shard.BatchOp, held bool) (ops []*Op) {
 	for i := range compares {
 		key := compares[i].Key
 		named := slices.ContainsFunc(ran, func(o shard.BatchOp) bool { return bytes.Equal(o.Key, key) })
+		if compares[i].Kind == shard.CompareUnchanged {
+			continue // no single version shows it; the model has checked it
+		}
 		if held && !named || !held && len(compares) == 1 {
 			o := c.singleKeyOp(shard.KindBatch, string(key))
 			o.Compares, o.CompareFailed = compares[i:i+1], !held
@@ -250,7 +255,7 @@ func (c *MultiOp) compareOps(ran []shard.BatchOp, held bool) (ops []*Op) {
 
 func comparesOn(compares []shard.Compare, key string) (cs []shard.Compare) {
 	for i := range compares {
-		if string(compares[i].Key) == key {
+		if string(compares[i].Key) == key && compares[i].Kind != shard.CompareUnchanged {
 			cs = append(cs, compares[i])
 		}
 	}
@@ -276,7 +281,7 @@ func (h *History) checkBatches() error {
 			x := &c.Command.Compares[i]
 			k := slices.IndexFunc(ran, func(o shard.BatchOp) bool { return o.Kind == shard.KindGet && bytes.Equal(o.Key, x.Key) })
 			switch {
-			case k < 0:
+			case k < 0 || x.Kind == shard.CompareUnchanged:
 				unseen++
 			case compareHolds(x, version{revision: c.Result.Results[k].Revision, found: c.Result.Results[k].Found, value: string(c.Result.Results[k].Value)}):
 				met++

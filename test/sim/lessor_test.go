@@ -70,11 +70,8 @@ func (c *lessorCall) end(res shard.Result, err error) {
 
 func (s *lessorTest) send(cmd shard.Command) *lessorCall {
 	c := &lessorCall{s: s}
-	switch log := &s.run.checker.writes; cmd.Kind {
-	case shard.KindBatch:
-		log.transactions.register(&cmd)
-	case shard.KindRevoke:
-		log.leases.revokes[cmd.Leases.ID]++
+	if cmd.Kind == shard.KindRevoke {
+		s.run.checker.writes.leases.revokes[cmd.Leases.ID]++
 	}
 	s.client.Do(cmd, 0, c.end)
 	return c

@@ -129,7 +129,7 @@ func (m *model) batch(c *shard.Command, rev shard.Revision) modelResult {
 	out := modelResult{changes: make(map[string]version)}
 	out.result.Found = true
 	for i := range c.Compares {
-		if !compareHolds(&c.Compares[i], m.get(string(c.Compares[i].Key), rev-1)) {
+		if !m.holds(&c.Compares[i], rev-1) {
 			out.result.Found = false
 		}
 	}
@@ -152,6 +152,8 @@ func (m *model) batch(c *shard.Command, rev shard.Revision) modelResult {
 			}
 		case shard.KindDelete:
 			out.changes[string(o.Key)] = version{revision: own}
+		case shard.KindScan:
+			res = m.scan(o, rev-1)
 		case shard.KindDeleteAll:
 			m.deleteAll(o, rev, &out)
 		case shard.KindDeleteIfPresent:

@@ -39,6 +39,8 @@ const wrongCopy = "contradicts the logs|" + wrongCount
 
 const wrongEvents = "a watch contradicts the logs"
 
+const missedByTransaction = "has missed an earlier write|has an unexpected result|its client got another result"
+
 const wrongOrder = "do not follow real time|as a future one"
 
 const wrongRenewal = "was kept alive|ends before its time|and all are alive"
@@ -110,6 +112,12 @@ var plantedBugs = []struct {
 	{planted.ReadsIgnoreParts, 40, "histories are linearizable", wrongResult, "", ""},
 	{planted.SnapshotWithoutParts, 40, "everything converges once healed", "differs at index|differs from its leader's|has 0 leaders|not converged|has result revision|" + wrongResult, "", ""},
 	{planted.PreparesOvertake, 2, "nobody starves", "starves", "", "NobodyStarves"},
+	{planted.ValidatedEarly, 2, "a transaction reads at its revision", missedByTransaction, "", "ValidationRacesAPut"},
+	{planted.ValidationPassesWrites, 2, "a transaction reads at its revision", missedByTransaction, "", "ValidationRacesAPut"},
+	{planted.ValidationPassesParts, 2, "a transaction reads at its revision", missedByTransaction, "", "ValidationRacesATransaction"},
+	{planted.ValidatedOnce, 2, "a transaction reads at its revision", missedByTransaction, "", "ValidationIsRepeated"},
+	{planted.ReadPassesDecision, 2, "a lock fences its last holder", "a read misses a transaction", "", "ValidationKeepsAFence"},
+	{planted.LateShardValidated, 2, "shards fail independently", "a lost shard holds up", "", "ValidationOfALostShard"},
 	{planted.ScanMeetsNewParts, 2, "nobody starves", "starves", "", "NobodyStarves"},
 	{planted.PrecedenceNeverLapses, 2, "shards fail independently", "stops other keys", "", "PrecedenceBesideLostShard"},
 	{planted.AddWraps, 10, "an add is exact", wrongResult, "", "AddsWhileShardsChange"},
@@ -456,6 +464,8 @@ var pendingBugs = map[planted.Bug]string{
 	planted.DigestPassesParts:           replicaTests,
 	planted.RetryScreened:               replicaTests,
 	planted.RetryGuardedByLeader:        replicaTests,
+	planted.PassedDecisionStays:         replicaTests,
+	planted.OracleNotConfirmed:          replicaTests,
 	planted.RevisionChosenEarly:         replicaTests,
 	planted.NobodyGivesWay:              replicaTests,
 	planted.CountsSavedLater:            replicaTests,

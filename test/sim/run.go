@@ -64,6 +64,8 @@ type Config struct {
 	Adds bool
 	// OrderedBatches lets the clients send batches that take several revisions.
 	OrderedBatches bool
+	// Readers lets the clients send many transactions that only read most of their shards.
+	Readers bool
 
 	// Relays lets the nodes connect through a third where a link is blocked.
 	Relays bool
@@ -318,6 +320,7 @@ func newRunOn(loop *Loop, cfg Config) (*run, error) {
 		workload.Think = max(workload.Think, 200*time.Millisecond) // or few keys would keep their lease
 	}
 	workload.nodeWatches, workload.adds, workload.ordered = cfg.NodeWatches, cfg.Adds, cfg.OrderedBatches
+	workload.readers = cfg.Readers
 	if workload.Watchers > 0 {
 		r.cluster.feedBytes = []int{0, 200, 4000}[r.loop.rand.IntN(3)]
 		r.cluster.net.eventsRefusedPerMille = []int{0, 0, 30}[r.loop.rand.IntN(3)]
@@ -551,7 +554,9 @@ func (r *run) check() error {
 		r.checker.checkContent(n.Name, n.engine)
 		r.checker.checkNoOrphans(n.Name, n.engine)
 	}
+	r.checker.check(r.checker.writes.checkDecisions())
 	r.checker.checkAnswers(r.workload.history)
+	r.checker.check(r.checker.writes.checkFences(r.workload.history.singleKeyOps()))
 	for _, x := range r.workload.watchers {
 		r.checker.check(x.checkWhole(r.checker.writes.model))
 	}

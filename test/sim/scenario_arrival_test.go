@@ -118,6 +118,7 @@ func (o *oldOracle) deliver(cmd shard.Command, v shard.Voucher, fromNode bool, a
 		q := shard.Request{ID: 1, Target: target, Command: shard.AppendCommand(nil, &cmd),
 			VoucherNode: v.Node, VoucherEpoch: v.Epoch}
 		earlier := o.earlier
+		o.cluster.checker.writes.transactions.received(q.Command)
 		stream.Execute(q, func(p shard.Response) {
 			if p.Err == nil && p.Result.Revision != 0 && p.Result.Revision < earlier.Revision {
 				o.arrivals.inPast++
@@ -164,7 +165,6 @@ func (o *oldOracle) vouchedTransaction(index int) func() {
 	for _, key := range [][]byte{own, other} {
 		cmd.Then = append(cmd.Then, shard.BatchOp{Kind: shard.KindPut, Key: key, Value: []byte(o.value(0))})
 	}
-	o.cluster.checker.writes.transactions.register(&cmd)
 	batch := o.history.BeginMultiOp(&MultiOp{Shard: o.cluster.shardOf(own), Command: cmd, Time: o.run.loop.now})
 	return func() {
 		wc, earlier := o.clientAt(o.old), o.earlier

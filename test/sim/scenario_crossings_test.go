@@ -81,9 +81,6 @@ func (l *ledger) write(commands ...shard.Command) {
 	running := len(commands)
 	var failure error
 	for _, c := range commands {
-		if c.Kind == shard.KindBatch {
-			l.run.checker.writes.transactions.register(&c)
-		}
 		l.run.workload.clients[0].core.Do(c, patientTimeout, func(_ shard.Result, err error) {
 			if running--; err != nil {
 				failure = err

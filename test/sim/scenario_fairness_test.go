@@ -11,13 +11,15 @@ import (
 )
 
 var fairnessScenarios = addScripts(map[string]scripted{
-	"NobodyStarves":            {nobodyStarves, fairnessCluster(3)},
-	"NobodyStarvesOnFiveNodes": {nobodyStarves, fairnessCluster(5)},
-	"PrecedenceBesideLostShard": {precedenceBesideLostShard, func(cfg *Config) {
-		noLoad(cfg)
-		cfg.Nodes = 5
-	}},
+	"NobodyStarves":             {nobodyStarves, fairnessCluster(3)},
+	"NobodyStarvesOnFiveNodes":  {nobodyStarves, fairnessCluster(5)},
+	"PrecedenceBesideLostShard": {precedenceBesideLostShard, fiveIdleNodes},
 })
+
+func fiveIdleNodes(cfg *Config) {
+	noLoad(cfg)
+	cfg.Nodes = 5
+}
 
 func TestFairnessScenarios(t *testing.T) {
 	cputest.Long(t)
@@ -39,15 +41,6 @@ func (s *Script) keysByShard() (first, second, third [][]byte) {
 		return slices.DeleteFunc(slices.Clone(keys), func(other []byte) bool { return c.shardOf(other) != c.shardOf(key) })
 	}
 	return in(keys[0]), in(keys[len(keys)/2]), in(keys[len(keys)-1])
-}
-
-// putsOf returns a batch that puts some keys.
-func (w *Workload) putsOf(keys ...[]byte) shard.Command {
-	c := shard.Command{Kind: shard.KindBatch}
-	for _, key := range keys {
-		c.Then = append(c.Then, shard.BatchOp{Kind: shard.KindPut, Key: key, Value: []byte(w.value(0))})
-	}
-	return c
 }
 
 // transactionStream has workers that each send one transaction after the other. A transaction is decided in the shard
@@ -143,23 +136,13 @@ func nobodyStarves(s *Script) {
 func precedenceBesideLostShard(s *Script) {
 	w, c, l := s.run.workload, s.run.cluster, s.run.cluster.loop
 	lost, busy, anchors := s.keysByShard()
-	s.Sleep(2 * time.Second) // the meta shard gets five voters
-	healthy := c.descriptorOf(busy[0])
-	doomed := slices.DeleteFunc(slices.Clone(c.nodes), func(n *Node) bool {
-		_, isNeeded := healthy.ReplicaOn(n.ID)
-		return isNeeded
-	})
-	s.moveTo(&shard.Descriptor{Replicas: []shard.Replica{healthy.Replicas[0],
-		{Node: doomed[0].ID, Role: shard.Voter}, {Node: doomed[1].ID, Role: shard.Voter}}}, lost[0])
-	s.moveTo(healthy, anchors[0])
+	doomed := s.separate(lost[0], busy[0])
+	s.moveTo(c.descriptorOf(busy[0]), anchors[0])
 
 	w.clients[0].runMultiOp(w.putsOf(lost[0], busy[0]), patientTimeout, 0, func() {})
 	s.UntilApplied(shard.KindPrepare, nil)
 	const outage = 8 * time.Second
-	for _, n := range doomed {
-		n.Crash(false, 0)
-		s.run.nemesis.restartAfter(n, outage)
-	}
+	s.crashFor(doomed, outage)
 	began := l.now
 	stream := s.startTransactions(2, 20*time.Millisecond, anchors, busy[1:])
 	var wide []*MultiOp
@@ -173,6 +156,27 @@ func precedenceBesideLostShard(s *Script) {
 	s.Require(stream.begunSince(late) > 20, "a precedence stops other keys: %d commits", stream.begunSince(late))
 	for _, x := range stream.committed {
 		s.Require(x.began < late || x.ended-x.began < 500*time.Millisecond, "a precedence stops other keys: %+v", x)
+	}
+}
+
+// separate returns two of five nodes that are a quorum of one key's shard, and have no replica of another key's.
+func (s *Script) separate(lost, kept []byte) []*Node {
+	c := s.run.cluster
+	s.Sleep(2 * time.Second) // the meta shard gets five voters
+	healthy := c.descriptorOf(kept)
+	doomed := slices.DeleteFunc(slices.Clone(c.nodes), func(n *Node) bool {
+		_, isNeeded := healthy.ReplicaOn(n.ID)
+		return isNeeded
+	})
+	s.moveTo(&shard.Descriptor{Replicas: []shard.Replica{healthy.Replicas[0],
+		{Node: doomed[0].ID, Role: shard.Voter}, {Node: doomed[1].ID, Role: shard.Voter}}}, lost)
+	return doomed
+}
+
+func (s *Script) crashFor(nodes []*Node, outage time.Duration) {
+	for _, n := range nodes {
+		n.Crash(false, 0)
+		s.run.nemesis.restartAfter(n, outage)
 	}
 }
 

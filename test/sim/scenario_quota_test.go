@@ -71,9 +71,6 @@ func tenantKey(i int) []byte { return shard.UserKey(fmt.Appendf(nil, "%s%03d", t
 func (x *tenant) do(c shard.Command) error { return x.doWithin(patientTimeout, c) }
 
 func (x *tenant) doWithin(timeout time.Duration, c shard.Command) (err error) {
-	if c.Kind == shard.KindBatch {
-		x.run.checker.writes.transactions.register(&c)
-	}
 	ended := false
 	x.run.workload.clients[0].core.Do(c, timeout, func(_ shard.Result, e error) { ended, err = true, e })
 	x.Until("a "+c.Kind.Name()+" returns", func() bool { return ended })

@@ -66,7 +66,6 @@ func (s *sharedLease) put() error {
 	key := shard.UserKey(fmt.Append([]byte("\x00event"), s.keys))
 	c := shard.Command{Kind: shard.KindBatch, Compares: []shard.Compare{{Kind: shard.CompareAbsent, Key: key}},
 		Then: []shard.BatchOp{{Kind: shard.KindPut, Key: key, Value: key, Lease: s.id}}}
-	s.run.checker.writes.transactions.register(&c)
 	return s.do(c)
 }
 

@@ -54,6 +54,7 @@ var upgradeScenarios = map[string]upgradeScenario{
 		cfg.Workload.Keys, cfg.Workload.Transactions, cfg.Workload.Watchers = 24, 20, 1
 	}},
 	"AddsThroughUpgrade":          {addsThroughUpgrade, func(cfg *Config) { cfg.Adds = true }},
+	"ValidationsThroughUpgrade":   {validationsThroughUpgrade, func(cfg *Config) { cfg.Readers, cfg.Workload.Keys = true, 24 }},
 	"TokensThroughUpgrade":        {tokensThroughUpgrade, withMembers(3, 1)},
 	"RecordFollowsMigratedStores": {script: recordFollowsMigratedStores},
 	"GoesBackDuringFinalize":      {script: goesBackDuringFinalize},

@@ -78,6 +78,7 @@ type WorkloadConfig struct {
 	Watchers          int           // of one client at a time
 	nodeWatches, adds bool          // see Config
 	ordered           bool          // see Config.OrderedBatches
+	readers           bool          // see Config.Readers
 	// LargeDeleteInterval is the longest pause between two large deletes of any clients; 0: none.
 	LargeDeleteInterval time.Duration
 	// LongBatches is the number of batches with more than shard.BatchOpsMax elements.
@@ -179,6 +180,9 @@ func (wc *workloadClient) start() {
 	}
 	if wc.workload.cfg.ordered {
 		wc.scheduleOrderedBatch()
+	}
+	if wc.workload.cfg.readers {
+		wc.scheduleReader()
 	}
 }
 

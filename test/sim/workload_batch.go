@@ -149,7 +149,6 @@ func (w *Workload) unusedKeyAfter(key []byte) []byte {
 // runMultiOp runs a batch or a delete-range, and returns its record in the history.
 func (wc *workloadClient) runMultiOp(cmd shard.Command, timeout, cancelAt time.Duration, then func()) *MultiOp {
 	cluster := wc.workload.cluster
-	cluster.checker.writes.transactions.register(&cmd)
 	c := wc.workload.history.BeginMultiOp(&MultiOp{Client: wc.id, Shard: cluster.shardOf(cmd.RoutingKey()), Command: cmd, Time: cluster.loop.now})
 	if startRevision, ok := wc.maybeResumable(); ok {
 		wc.writeResumable(cmd, startRevision, timeout, then, func(wc *workloadClient, then func()) func(shard.Result, error) { return wc.onMultiOpResult(c, then) })

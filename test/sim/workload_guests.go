@@ -115,7 +115,6 @@ func (c *guestCall) writeAcrossShards() {
 	cmd := shard.Command{Kind: shard.KindBatch,
 		Compares: []shard.Compare{{Kind: shard.CompareAbsent, Key: guestKeys[1]}},
 		Then:     []shard.BatchOp{{Kind: shard.KindDelete, Key: guestKeys[0]}, {Kind: shard.KindDelete, Key: guestKeys[1]}}}
-	c.node.cluster.checker.writes.transactions.register(&cmd)
 	c.send(cmd)
 }
 

@@ -112,14 +112,14 @@ func (ck *Checker) checkOperation(o *observedMachine, position raftgroup.Positio
 	}
 	here := loggedOpPosition{o.shard, opPosition{position.Index, o.currentOps}}
 	if next := ck.writes.lastApplied[o.shard]; here.index < next.index || here.index == next.index && here.op <= next.op {
-		if first, known := ck.writes.answers[here]; known && first != formatAnswer(res) {
-			ck.Fail("%s shard %d: operation %d of entry %d has result %s, and %s on another replica", o.node, o.shard, here.op, here.index, formatAnswer(res), first)
+		if first, known := ck.writes.answers[here]; known && first != formatAnswer(c, res) {
+			ck.Fail("%s shard %d: operation %d of entry %d has result %s, and %s on another replica", o.node, o.shard, here.op, here.index, formatAnswer(c, res), first)
 		}
 		return
 	}
 	ck.writes.lastApplied[o.shard] = here.opPosition
 	if c.Retry || res.Err != nil || res.Detail != nil {
-		ck.writes.answers[here] = formatAnswer(res)
+		ck.writes.answers[here] = formatAnswer(c, res)
 	}
 	if res.Err != nil {
 		marked := c.Retry || c.Kind == shard.KindPrepare && c.Transaction.Retry
@@ -166,12 +166,16 @@ func inUserKeyspace(c *shard.Command) bool {
 	return len(anchor) > 0 && anchor[0] == shard.UserKeyspace
 }
 
-func formatAnswer(res *raftgroup.Result) string {
-	d, _ := res.Detail.(*shard.Result)
-	if d == nil {
-		d = &shard.Result{}
+// formatAnswer returns what all replicas must agree on. A compare of a range may name any key that was written in it.
+func formatAnswer(c *shard.Command, res *raftgroup.Result) string {
+	var d shard.Result
+	if detail, ok := res.Detail.(*shard.Result); ok {
+		d = *detail
 	}
-	return fmt.Sprintf("revision %d, error %v, result %x", res.Revision, res.Err, shard.AppendResponse(nil, &shard.Response{Result: *d}))
+	if slices.ContainsFunc(c.Compares, func(x shard.Compare) bool { return x.End != nil }) {
+		d.FailedKey = nil
+	}
+	return fmt.Sprintf("revision %d, error %v, result %x", res.Revision, res.Err, shard.AppendResponse(nil, &shard.Response{Result: d}))
 }
 
 // apply compares the result of an operation with the result that the model expects, and applies
@@ -276,7 +280,7 @@ func (l *writeLog) addNoOp(write *loggedWrite, rev shard.Revision, c *shard.Comm
 	where := c.Start
 	for _, ops := range [...][]shard.BatchOp{c.Else, c.Then} {
 		for i := len(ops) - 1; i >= 0; i-- {
-			if ops[i].Kind != shard.KindGet {
+			if ops[i].IsWrite() {
 				where = ops[i].Key
 			}
 		}

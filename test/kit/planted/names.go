@@ -176,6 +176,14 @@ const (
 	PrecedenceNeverLapses       Bug = "fair-no-lapse: a write keeps its precedence behind a part without a quorum"
 	ScanMeetsNewParts           Bug = "fair-scan: a scan waits for new parts in each try"
 	RevisionChosenEarly         Bug = "fair-early: a read chooses its revision before its first parts have ended"
+	ValidatedEarly              Bug = "validation-early: a share is validated before the allocation"
+	ValidatedOnce               Bug = "validation-once: a validation is not repeated for a new revision"
+	ValidationPassesWrites      Bug = "validation-writes: a validation ignores the writes on their way"
+	ValidationPassesParts       Bug = "validation-parts: a validation ignores parts"
+	ReadPassesDecision          Bug = "validation-fence: reads ignore a validated decision"
+	PassedDecisionStays         Bug = "validation-passed: a decision keeps a revision that a read has passed"
+	OracleNotConfirmed          Bug = "validation-oracle: a validation takes a revision of a deposed oracle"
+	LateShardValidated          Bug = "validation-late: a silent shard is validated again and again"
 	NobodyGivesWay              Bug = "transactions wait for each other whatever their age"
 	SweepAborted                Bug = "sweep-aborted: a late answer ends a sweep"
 	CursorIgnored               Bug = "cursor-ignored: a repeated step is applied"
@@ -445,6 +453,8 @@ func Bugs() []Bug {
 		ResolveBelowLastRevision, ResolveOfReadsForgotten, PartReadsNotBlocked, PartsIgnoredAtApply, DecideIgnoresParts, FenceIgnored, FenceNotCopied, DecisionForgottenEarly, NoMarkerForDecision, DecideWithoutLookup, PrepareWithoutLookup, PartsEndedUndetermined, AttemptIDKept, PrepareEvaluatedAnew, ReadsIgnoreParts, ReadsAtRevisionIgnoreParts, FollowersIgnoreParts, PartsNotedAfterView, ScanWaitsForPageOnly, SnapshotWithoutParts, SplitWithParts, SplitWithDecisions, GCThresholdPassesParts, DigestPassesParts, NobodyGivesWay,
 		DirectoryNotCleaned,
 		PreparesOvertake, PrecedenceNeverLapses, ScanMeetsNewParts, RevisionChosenEarly,
+		ValidatedEarly, ValidatedOnce, ValidationPassesWrites, ValidationPassesParts, ReadPassesDecision,
+		PassedDecisionStays, OracleNotConfirmed, LateShardValidated,
 		AddWraps, AddRepeatedOnLatest, AddDropsLease, AddAttachesKey, FailedAddKeepsWrites, FailedAddOfPartIgnored,
 		PartWritesBesideFailedAdd, FenceOmitsFailedAdd, AddFailsInIdleList, LargeRetryOmitsFailedAdd, AddsConflict, AddUnread,
 		PinIgnoresZones, PinBlocksRepair, PinBlocksDrain, PinnedLeaderBalanced, PinBoundaryMerged, PinFillsDisk,

@@ -1,0 +1,285 @@
+package replica
+
+// # The simple case
+//
+// Each shard of a transaction keeps a part, and so logs a prepare and a resolve (transaction.go).
+//
+// # The rule
+//
+// A shard in which neither list writes needs no part. The transaction takes effect at its revision R, so it is enough
+// to read that share at R-1. That is its validation, as in optimistic concurrency control. A read at a revision stays
+// true for ever, whoever leads the shard later (read_at_revision.go).
+//
+//	coordinator                     shards that are written      shards that are only read
+//	KindPrepare               ->    keep a part
+//	allocate revision R
+//	KindEvaluate at R-1       ------------------------------->   answer or refuse, without a wait
+//	KindDecide at R
+//
+// A transaction that writes only in the anchor's shard has no parts. It is one entry, and leaves no decision.
+//
+// Invariant: a decision is proposed at R only with answers that were read at R-1. So the validation is a stage of the
+// allocator, and is repeated with each new revision.
+//
+// # What breaks: writes no longer wait for the transaction
+//
+// Suppose that "put data if lock is mine" has revision 10, and is not applied yet. Another client takes the lock at
+// revision 11, and then reads the data. A part would have held the lock until the data was written. Without one, the
+// read could return the old data, and the former holder of the lock would write after it.
+//
+// Invariant: a decision at R takes effect only if every read of its keys waits for it that arrives after a revision
+// above R was allocated.
+//
+//   - In other shards its parts see to that. In the anchor's shard, a read of the latest state waits from the moment
+//     at which the leader knows R.
+//   - A read must not wait for the meta shard. If it arrives while the batch does, it goes on, and the batch's
+//     transactions give up their revisions.
+//   - No revision above R may be older than the request for R. A deposed oracle would break that (arrival.go), so the
+//     oracle is confirmed beside the validation. In return, such a transaction needs no roll call before it.
+//
+// # What breaks: the anchor's shard waits for other shards
+//
+// Revisions enter a log in order, so the anchor's next batch waits for the validation.
+//
+//   - The transactions take the last revisions of their batch, whose other writes are replicated meanwhile. The next
+//     batch then overlaps the decisions. So a write waits for a validation or for a replication, and not for both.
+//   - A validation waits for no write and no part, because such waits would form chains and circles across shards. It
+//     is refused if one of its keys may still be written below R (written_keys.go).
+//   - After a refusal, an error or Closer.patience, the transaction gives up R and prepares these shards after all. A
+//     shard that was late is prepared by all transactions of the node for a while (lateShards).
+//   - Between sites nothing is validated, because batches follow each other there within a fraction of a round trip.
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// chooseValidated notes the shares that get no part. An attempt after a conflict holds all its keys, so that it cannot
+// starve.
+func (t *transaction) chooseValidated() {
+	s := t.w.r.store
+	if t.conflicts > 0 || t.large || t.w.long || s.cfg.RoundTrip.IsLong() || !s.gate.IsActive(clusterversion.V16) {
+		return
+	}
+	for i := range t.others {
+		share := &t.others[i]
+		if !share.MayWrite() && len(t.validated) < sharesInFlightMax && !s.transactions.late.has(share.Span) {
+			t.validated, t.answers[i].hasNoPart = append(t.validated, i), true
+		}
+	}
+}
+
+// validates reports whether the write is a decision that needs a validation.
+func (w *write) validates() bool { return w.transaction != nil && len(w.transaction.validated) > 0 }
+
+// putValidatingLast orders batch, and returns the number of its writes that need a validation.
+func (a *revisionAllocator) putValidatingLast() int {
+	if !slices.ContainsFunc(a.batch, (*write).validates) {
+		return 0
+	}
+	others, validating := divide(a.batch, (*write).validates)
+	a.batch = append(append(a.batch[:0], others...), validating...)
+	return len(validating)
+}
+
+// onlyDecisionsLeftLocked reports whether the next batch may overlap the one in flight, whose other writes have landed.
+func (a *revisionAllocator) onlyDecisionsLeftLocked() bool {
+	return len(a.flights) == 1 && a.flights[0].left <= a.flights[0].age.validating
+}
+
+// validation is that of the last writes of a batch. It ends the batch.
+type validation struct {
+	a *revisionAllocator
+
+	mu        sync.Mutex // guards what follows, and the answers of the transactions until the validation has ended
+	missing   int        // answers
+	confirmed bool       // the oracle had no successor when it allocated the revisions
+	timer     env.Timer  // nil until all questions are sent
+	ended     bool
+}
+
+// validate reads the shares without parts of the writes that are left in batch.
+func (a *revisionAllocator) validate() {
+	if len(a.batch) == 0 {
+		a.endBatch()
+		return
+	}
+	s, v := a.r.store, &validation{a: a}
+	if a.wasPassedByRead() {
+		v.end()
+		return
+	}
+	now := s.slow.now()
+	v.missing = 1
+	for _, w := range a.batch {
+		w.moveTo(writeValidating, now)
+		v.missing += len(w.transaction.validated)
+	}
+	var vouched []shard.NodeID
+	for _, w := range a.batch {
+		t, bytes := w.transaction, new(atomic.Int64)
+		bytes.Store(t.answerBytes.Load())
+		for _, i := range t.validated {
+			share := &t.others[i]
+			t.answers[i] = shareAnswer{hasNoPart: true}
+			c := shard.Command{Kind: shard.KindEvaluate, Compares: share.Compares, Then: share.Then, Else: share.Else,
+				Revision: w.revision - 1, Validation: true}
+			s.sendValidation(&c, &vouched, func(res shard.Result, err error) {
+				v.answered(func() { t.answers[i].take(*share, res, err, bytes) })
+			})
+		}
+	}
+	a.confirmOracle(func(confirmed bool) { v.answered(func() { v.confirmed = confirmed }) })
+	v.update(func() {
+		v.timer = s.cfg.Env.AfterFunc(s.closer.patience(), s.timerQueue, func() { v.update(func() { v.missing = 0 }) })
+	})
+}
+
+// sendValidation keeps none of the command's slices, because the answer may follow the end of the transaction. A leader
+// on another node gets a voucher, which spares it a roll call. vouched has the nodes that have one.
+func (s *Store) sendValidation(c *shard.Command, vouched *[]shard.NodeID, done func(shard.Result, error)) {
+	if r := s.replicas.covering(c); r != nil {
+		switch l := r.leadership.Load(); {
+		case l.Leading:
+			r.executeOwn(c, func(p shard.Response) { done(p.Result.Clone(), p.Err) })
+			return
+		case l.Node != 0 && l.Node != s.cfg.Node && !slices.Contains(*vouched, l.Node):
+			*vouched = append(*vouched, l.Node)
+			s.cfg.Vouch(l.Node)
+		}
+	}
+	s.cfg.Shards.Do(*c, 2*s.closer.patience(), done)
+}
+
+// confirmOracle finds out whether the oracle had no successor when it allocated the revisions of batch.
+func (a *revisionAllocator) confirmOracle(done func(confirmed bool)) {
+	term := a.unconfirmedTerm
+	if term == 0 {
+		done(true)
+		return
+	}
+	need := rollcall.Need{Revision: a.batch[len(a.batch)-1].revision}
+	answered := func(confirmed uint64, err error) { done(err == nil && confirmed == term) }
+	if meta, here := a.r.store.replicas.get(shard.MetaID); !here || meta.ConfirmLeadershipFor(need, answered) != nil {
+		done(false)
+	}
+}
+
+func (v *validation) answered(note func()) {
+	v.update(func() {
+		note()
+		v.missing--
+	})
+}
+
+// update makes a change unless the validation has ended, and ends it if nothing is left to wait for.
+func (v *validation) update(change func()) {
+	v.mu.Lock()
+	if v.ended {
+		v.mu.Unlock()
+		return
+	}
+	change()
+	ended := v.missing == 0 && v.timer != nil
+	v.ended = ended
+	v.mu.Unlock()
+	if ended {
+		v.timer.Stop()
+		v.noteLateShards()
+		v.end()
+	}
+}
+
+func (v *validation) noteLateShards() {
+	s := v.a.r.store
+	for _, w := range v.a.batch {
+		for _, i := range w.transaction.validated {
+			if t := w.transaction; !t.answers[i].known {
+				s.transactions.late.add(t.others[i].Span, s.cfg.Env.Now())
+			}
+		}
+	}
+}
+
+// end proposes each decision, or gives up its revision.
+func (v *validation) end() {
+	s := v.a.r.store
+	now := s.slow.now()
+	for _, w := range v.a.batch {
+		t := w.transaction
+		lacksAnswer := func(i int) bool { return !t.answers[i].known || t.answers[i].err != nil }
+		switch lost := t.lostShare(); {
+		case v.confirmed && lost != nil:
+			w.repeat(func() { t.lose(lost) })
+		case !v.confirmed || slices.ContainsFunc(t.validated, lacksAnswer):
+			addTo(&s.stats.ValidationsRefused, 1)
+			w.repeat(t.prepareValidated)
+		default:
+			addTo(&s.stats.Validations, 1)
+			t.encodeDecision()
+			w.propose(now)
+		}
+	}
+	v.a.endBatch()
+}
+
+// prepareValidated lets the attempt go on with a part in each shard.
+func (t *transaction) prepareValidated() {
+	shares := t.validated
+	for _, i := range shares {
+		t.answers[i] = shareAnswer{}
+	}
+	t.validated, t.deciding, t.w.state = nil, false, writePreparing
+	t.w.endPrecedence()
+	t.w.startCall()
+	t.ask(false, t.decide, shares...)
+}
+
+// meetValidations returns the revision up to which a read of the latest state has to wait for decisions, or 0. It may
+// void the validations of a batch that waits for the meta shard.
+func (a *revisionAllocator) meetValidations(rd *read) (awaited shard.Revision) {
+	c := &rd.command
+	if !a.hasValidations.Load() || !mayRead(c, shard.UserSpan()) {
+		return 0
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if dog := &a.watchdog; dog.validating > 0 && dog.written.validating.meet(c) {
+		dog.passed = true
+	}
+	for i := range a.flights {
+		if f := &a.flights[i]; f.age.validating > 0 && f.written.validating.meet(c) {
+			awaited = f.end - 1
+		}
+	}
+	return awaited
+}
+
+// wasPassedByRead reports whether a read has voided the validations of batch, which is the last flight.
+func (a *revisionAllocator) wasPassedByRead() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.flights[len(a.flights)-1].age.passed
+}
+
+// validate serves a validation. Its ranges have the bounds of a prepare's, which then tells the caller about them.
+func (rd *read) validate() {
+	if !rd.command.HasRanges() {
+		rd.readAtRevision()
+		return
+	}
+	k := &widthCheck{r: rd.r, left: shard.DeleteRangeVersionsMax}
+	k.start(&rd.command, func() {
+		if k.err != nil || k.left < 0 {
+			rd.fail(shard.ErrRangeTooWide)
+			return
+		}
+		rd.readAtRevision()
+	})
+}
