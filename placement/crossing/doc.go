@@ -1,7 +1,7 @@
 // Package crossing has what shards' leaders and placement share about transactions that cross shard boundaries.
 //
-// A transaction crosses a key if it has keys on both sides: some below it, and some at or above it. Within one shard a
-// transaction is a part of one log entry. Across a boundary it takes four entries, and holds its keys meanwhile. So
+// A transaction crosses a key if it may write on both sides: below it, and at or above it. Within one shard a
+// transaction is a part of one log entry. Across a boundary it takes up to four, and holds its keys meanwhile. So
 // placement avoids such boundaries as long as a split would spread nothing (placement/transactions.go).
 //
 //	leader:     Sample of its writes ──► Report ──► placement ──► Record in the meta shard

@@ -17,7 +17,8 @@ const (
 // the golden ratio, because every eighth write of a periodic load could always be of the same kind.
 func IsSampled(serial uint64) bool { return (serial*0x9e3779b97f4a7c15)>>61 == 0 }
 
-// Extent is the lowest and the highest key of a transaction. It is zero for all other writes.
+// Extent is the lowest and the highest key that a transaction may write. It is zero for a write of one key. Keys that
+// are only read do not count, because their shards get no log entry.
 type Extent struct{ first, last []byte }
 
 // ExtentOf returns the extent of a write, which shares memory with it. The deletes of a lease's keys and large deletes
@@ -30,15 +31,14 @@ func ExtentOf(c *shard.Command) (e Extent) {
 	if c.Kind == shard.KindPrepare {
 		e.include(c.Transaction.Anchor, nil)
 	}
-	for i := range c.Compares {
-		e.include(c.Compares[i].Key, c.Compares[i].End)
-	}
 	for _, ops := range [...][]shard.BatchOp{c.Then, c.Else} {
 		for i := range ops {
 			if ops[i].Kind == shard.KindDeleteLeased || ops[i].Kind == shard.KindDeleteAll {
 				return Extent{}
 			}
-			e.include(ops[i].Key, ops[i].End)
+			if ops[i].IsWrite() {
+				e.include(ops[i].Key, ops[i].End)
+			}
 		}
 	}
 	e.first, e.last = shorten(e.first), shorten(e.last)
@@ -58,7 +58,7 @@ func (e *Extent) include(key, end []byte) {
 
 func shorten(key []byte) []byte { return key[:min(len(key), keyBytesMax)] }
 
-// IsTransaction reports whether the write has several keys.
+// IsTransaction reports whether several keys may be written.
 func (e Extent) IsTransaction() bool { return len(e.first) > 0 }
 
 // Sample has the extents of a shard's last sampled writes. Until it is full, the missing ones count as writes of single
