@@ -132,6 +132,7 @@ func (l diskLevels) spares(d *shard.Descriptor, node shard.NodeID) bool {
 func (g *DiskGuard) check(r *Replica, c *shard.Command) (full shard.NodeID, err error) {
 	levels := g.levels.Load()
 	piece := c.Kind == role.KindWriteIf && role.StoresPiece(c.Value)
+	piece = piece || (c.IsAboutDeposit() && len(c.Value) > 0)
 	if levels == nil || ((c.System() || !c.StoresValue()) && c.Kind != role.KindReplay && !piece) {
 		return 0, nil
 	}

@@ -22,6 +22,9 @@ func (c *Command) checkStandby() error {
 	}
 	switch c.Kind {
 	case role.KindReplay:
+		if c.IsAboutDeposit() {
+			return c.checkDeposit()
+		}
 		return checkReplayed(c.Key, c.Value)
 	case role.KindWriteIf:
 		r := newReader(c.Value)
@@ -35,6 +38,17 @@ func (c *Command) checkStandby() error {
 	}
 	_, err := role.DecodeAssignment(c.Value)
 	return invalidCommand(err)
+}
+
+// IsAboutDeposit reports whether the command has a role.Deposit.
+func (c *Command) IsAboutDeposit() bool { return c.Kind == role.KindReplay && len(c.Expect) > 0 }
+
+func (c *Command) checkDeposit() error {
+	d, err := role.DecodeDeposit(c.Expect)
+	if d.Read && len(c.Value) > 0 {
+		return &InvalidError{Field: "command", Reason: "reads a deposit, and has rows"}
+	}
+	return cmp.Or(invalidCommand(err), CheckKey(c.Key), checkReplayed(nil, c.Value))
 }
 
 func checkReplayed(first, rows []byte) error {

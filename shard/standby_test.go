@@ -40,7 +40,13 @@ func TestInvalidStandbyCommands(t *testing.T) {
 		return Command{Kind: role.KindAssign, Key: key, Value: role.Assignment{Role: r, Revision: 10}.Encode()}
 	}
 	replay := func(rows RestoreRows) Command { return Command{Kind: role.KindReplay, Key: user, Value: rows} }
+	deposit := func(d role.Deposit, rows RestoreRows) Command {
+		return Command{Kind: role.KindReplay, Key: user, Expect: d.Encode(), Value: rows}
+	}
 	for name, c := range map[string]Command{
+		"a deposit at revision 0":   deposit(role.Deposit{}, nil),
+		"a deposit of half a row":   deposit(role.Deposit{Revision: 2}, rowsOf(9, "a")[:5]),
+		"a read with rows":          deposit(role.Deposit{Revision: 2, Read: true}, rowsOf(1, "a")),
 		"a role for the meta shard": assign(system, role.Role{Number: 1}),
 		"a role without a number":   assign(user, role.Role{}),
 		"an unknown mode":           assign(user, role.Role{Number: 1, Mode: role.Copying + 1}),

@@ -44,7 +44,8 @@
 //   - A session's requests carry the record's sequence number. So a second process ends the session, and harms nothing.
 //   - Nothing that a source has sent reaches a whole standby before that source is known to have its history.
 //   - A difference has every key below its cursor as the source has it at the difference's revision.
-//   - A row that the source has pinned to a locality is sent only when its shard has all replicas there.
+//   - A row that the source has pinned to a locality is sent only when its shard has all replicas there, and so has
+//     the shard that stages it.
 //   - Each lease that a key of a whole standby names has a record there.
 //   - A fence is lifted only after the standby has recorded that its attempt is over, or that it is not drained.
 //   - Users that anybody could have changed under a fence are copied only on the operator's word (frozen_users.go).

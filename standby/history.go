@@ -30,6 +30,8 @@ type history struct {
 	cfg     Config
 	source  Source
 	checked atomic.Pointer[sighting] // the last one at which the source had the history
+	// pinnedWitness is the last witness of which the record has only the pinned prefix.
+	pinnedWitness atomic.Pointer[[]byte]
 
 	unfinished *difference // that was read from this history, and that the next session may resume
 }
@@ -209,6 +211,9 @@ func keptRunning(before, now *pb.Continuity) bool {
 // histories without a scan, also that of a virtual machine which went back with its processes.
 func (h *history) checkWitness(ctx context.Context, status *pb.Status) error {
 	position, key := positionOf(status), status.Record.Position.GetWitness()
+	if whole := h.pinnedWitness.Load(); whole != nil && len(key) > 0 && bytes.HasPrefix(*whole, key) {
+		key = *whole
+	}
 	if _, err := newestRevision(ctx, h.source, position); err != nil {
 		return err
 	}

@@ -3,7 +3,8 @@ package standby
 // A standby keeps the keys that its source has pinned to a locality in that locality. Pins have no revisions, and a
 // poll would miss one that is set just before its first key. So the source's pins are read after a row was written
 // there, and before the standby gets it. One read covers all revisions that the source had by then, so a standby that
-// catches up does not pay a round trip for each piece.
+// catches up does not pay a round trip for each piece. The standby's nodes then stage such a row inside its locality
+// (node/standbykeeper/deposit.go).
 //
 // The record lists the pins that are copies. They change and go with the source's, and the standby's own stay.
 
@@ -21,7 +22,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/standbypb"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/migrate/bulkload"
-	"github.com/kiloraft/kiloraft/placement"
+	"github.com/kiloraft/kiloraft/node/standbykeeper"
 	"github.com/kiloraft/kiloraft/placement/pins"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -29,6 +30,7 @@ import (
 // sourcePins is what a session knows of its source's pins. Only the task that writes pieces uses it.
 type sourcePins struct {
 	wanted   *pins.Set
+	present  *pins.Set      // all of the standby's, when it was last found to have those
 	covered  shard.Revision // the source had it before wanted was read
 	copiedAt time.Time      // when the standby was last found to have them
 	inside   bool           // the standby's replicas have been found inside them
@@ -95,9 +97,29 @@ func (s *session) awaitPins(ctx context.Context, rows []shard.Row) error {
 		return nil
 	}
 	s.cfg.Log.Info("waiting until the replicas of pinned prefixes are inside their localities")
-	err := s.cfg.Standby.target().AwaitPins(ctx, s.pins.wanted)
+	awaited, err := s.pins.withDeposits()
+	if err == nil {
+		err = s.cfg.Standby.target().AwaitPins(ctx, awaited)
+	}
 	s.pins.inside = err == nil
 	return advisePins(err)
+}
+
+// withDeposits returns the wanted pins, and one for each place outside their prefixes where their rows are staged.
+// There is such a place if a shorter prefix of the standby's own stands in for a copy.
+func (p *sourcePins) withDeposits() (all *pins.Set, err error) {
+	all = p.wanted
+	for _, w := range p.wanted.All() {
+		outer := p.present.Enclosing(w.Prefix)
+		if w.Locality == "" || p.present.Find(w.Prefix) != nil || outer == nil {
+			continue
+		}
+		deposits := &pins.Pin{Prefix: string(standbykeeper.DepositPrefix(p.present, outer)), Locality: outer.Locality}
+		if all, err = all.With(deposits); err != nil {
+			return nil, err
+		}
+	}
+	return all, nil
 }
 
 // binds reports whether a row's key is pinned to a locality.
@@ -127,11 +149,9 @@ func (s *session) syncPins(ctx context.Context, known shard.Revision) error {
 			return advisePins(err)
 		}
 		s.pins.inside = s.pins.inside && !changed && len(plan.Set) == 0
-		s.pins.wanted, s.pins.copiedAt = wanted, time.Now()
+		s.pins.wanted, s.pins.present, s.pins.copiedAt = wanted, plan.After, time.Now()
 	}
-	if s.pins.covered = covered; changed {
-		s.warnOfStaging(ctx)
-	}
+	s.pins.covered = covered
 	return nil
 }
 
@@ -177,21 +197,4 @@ func (s *session) recordPins(copied []*pins.Pin) error {
 		return nil
 	}
 	return s.advance(&pb.AdvanceRequest{Change: &pb.AdvanceRequest_Pins{Pins: list}})
-}
-
-// warnOfStaging names a node outside a pinned locality. Every piece passes through the meta shard, which no pin covers.
-func (s *session) warnOfStaging(ctx context.Context) {
-	for _, pin := range s.pins.wanted.All() {
-		if pin.Locality == "" {
-			continue
-		}
-		list, _ := s.cfg.Standby.nodes.ListNodes(ctx, &kiloraftpb.ListNodesRequest{}) // it only serves a warning
-		for _, n := range list.GetNodes() {
-			if !placement.InLocality(shard.Locality(n.Locality), pin.Locality) {
-				s.cfg.Log.Warn("pinned keys pass through the standby's meta shard, which may have replicas outside "+
-					"their locality", "pin", pin.Subject(), "node", n.Id)
-				return
-			}
-		}
-	}
 }

@@ -114,7 +114,6 @@ func TestAStandbyWithoutThePinnedLocalityGetsNoPinnedKey(t *testing.T) {
 	b.expectPins("")
 }
 
-// Rows are staged in the meta shard, so the stores of the nodes cannot show which shard has received them.
 func TestNoPinnedRowIsSentWhileItsShardHasAReplicaOutside(t *testing.T) {
 	cputest.Long(t)
 	t.Parallel()

@@ -174,5 +174,11 @@ func (s *session) write(ctx context.Context, p piece) error {
 		rows = rows.Append(row.Key[1:], row.Value, row.Revision, row.KeyMeta)
 	}
 	encoded := &pb.Piece{Rows: rows, Seal: p.seal, EndsDifference: p.endsDifference, Copied: p.copied}
-	return s.advance(&pb.AdvanceRequest{Change: &pb.AdvanceRequest_Piece{Piece: encoded}})
+	if err := s.advance(&pb.AdvanceRequest{Change: &pb.AdvanceRequest_Piece{Piece: encoded}}); err != nil {
+		return err
+	}
+	if sent := p.seal.GetWitness(); sent != nil && !bytes.Equal(sent, s.status().Record.Position.GetWitness()) {
+		s.history.pinnedWitness.Store(new(bytes.Clone(sent)))
+	}
+	return nil
 }

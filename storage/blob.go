@@ -111,6 +111,8 @@ const (
 	attributeNone pebble.ShortAttribute = 0
 	// attributeCreates: the version has created its key, and names no lease.
 	attributeCreates pebble.ShortAttribute = 1
+	// attributeDeposit: the version is a deposit, so it has no value although it may be long.
+	attributeDeposit pebble.ShortAttribute = 2
 )
 
 // createdAt returns the KeyMeta of a version with attributeCreates.
@@ -120,6 +122,9 @@ func createdAt(rev shard.Revision) shard.KeyMeta {
 
 // attribute is a pebble.ShortAttributeExtractor. A malformed record is left to its reader.
 func (p *blobPolicy) attribute(key []byte, _ int, record []byte) (pebble.ShortAttribute, error) {
+	if isDeposit(record) && bytes.Compare(key, versionsLower) >= 0 {
+		return attributeDeposit, nil
+	}
 	if len(record) < separatedBytesMin || !p.enabled() {
 		return attributeNone, nil
 	}

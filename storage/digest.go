@@ -125,7 +125,7 @@ func (d *Digest) counts(key []byte, rev shard.Revision, value []byte) (bool, err
 		}
 	}
 	switch {
-	case rev > d.options.UpTo:
+	case rev > d.options.UpTo || isDeposit(value):
 		return false, nil
 	case rev > d.options.GCThreshold:
 		return true, nil

@@ -42,7 +42,8 @@ func (e *Engine) hasHeaderCopies() bool { return e.gate.IsActive(clusterversion.
 // headerCopy returns the header copy of a version, or nil if the version gets none.
 func (e *Engine) headerCopy(key []byte, rev shard.Revision, h VersionHeader, valueBytes int) (copyKey, header []byte) {
 	headerBytes := versionHeaderLen(h)
-	if headerBytes+valueBytes < copiedRecordBytesMin || h.KeyMeta == createdAt(rev) || !e.hasHeaderCopies() {
+	if headerBytes+valueBytes < copiedRecordBytesMin || h.KeyMeta == createdAt(rev) || h.Deposit ||
+		!e.hasHeaderCopies() {
 		return nil, nil
 	}
 	header = make([]byte, headerBytes)

@@ -144,7 +144,7 @@ func (s *keyHistoryScan) moveBelow(rev shard.Revision) error {
 func (s *keyHistoryScan) readState() (live bool, since shard.Revision, err error) {
 	s.visits--
 	record := s.view.it.LazyValue()
-	if record.Fetcher != nil && record.Len() > versionHeaderBytesMax { // see versionOutline
+	if isDistantValue(&record) {
 		s.valueBytes, s.valueRevision = record.Len()-versionHeaderBytesMin, 0
 		return true, s.rev, nil
 	}

@@ -18,6 +18,7 @@ import (
 //	a value                   version(uvarint) createRevision(uvarint) [lease(uvarint) [attachRevision(uvarint)]] value
 //	a marker above a value    valueRevision(uvarint)
 //	a tombstone               nothing
+//	a deposit                 its content
 //
 // An unversioned record is
 //
@@ -38,6 +39,10 @@ type VersionHeader struct {
 	// At or below the GC threshold no request looks for a marker any more.
 	Marker        bool
 	ValueRevision shard.Revision // of a marker that is not a tombstone; otherwise 0
+	// Deposit: a marker that is a tombstone has content in the place of a value, which only VersionAt returns. A
+	// standby stages pinned rows so (package node/standbykeeper). The content may be replaced, so digests leave
+	// deposits out. They exist from cluster version 16 on.
+	Deposit bool
 
 	// KeyMeta is zero in a marker. A tombstone has only Version: 1 if it deletes a value, else 0.
 	shard.KeyMeta
@@ -60,7 +65,11 @@ const (
 	flagLease        byte = 1 << 2 // of a value: it names a lease
 	flagDeletesValue byte = 1 << 3 // of a tombstone that is not a marker
 	flagKeptLease    byte = 1 << 4 // of a value with flagLease: it has an AttachRevision
+	flagDeposit      byte = 1 << 5 // of a tombstone that is a marker
 )
+
+// isDeposit reports whether a version's record is a deposit, without decoding it.
+func isDeposit(record []byte) bool { return len(record) > 1 && record[1]&flagDeposit != 0 }
 
 // versionHasLease reports whether a version's record names a lease, without decoding it.
 func versionHasLease(record []byte) bool { return len(record) > 1 && record[1]&flagLease != 0 }
@@ -77,9 +86,10 @@ func (h *VersionHeader) keyMetaFits() bool {
 }
 
 // PutVersion stages a version of key, a full key in the user keyspace, at revision rev.
-// Tombstones and markers have no value. It panics if the arguments contradict each other.
+// Tombstones and markers have no value, except for deposits. It panics if the arguments contradict each other.
 func (b *Batch) PutVersion(key []byte, rev shard.Revision, h VersionHeader, value []byte) {
-	if !versioned(key) || rev == 0 || rev > shard.MaxRevision || (h.Tombstone || h.Marker) && len(value) > 0 ||
+	if !versioned(key) || rev == 0 || rev > shard.MaxRevision ||
+		((h.Tombstone || h.Marker) && !h.Deposit && len(value) > 0) || (h.Deposit && !(h.Tombstone && h.Marker)) ||
 		(h.ValueRevision != 0) != (h.Marker && !h.Tombstone) || h.ValueRevision >= rev || !h.keyMetaFits() ||
 		(h.AttachRevision != 0 && h.Lease == 0) || h.AttachRevision >= rev {
 		panic(fmt.Sprintf("storage: version %d of a key, header %+v, with %d bytes", rev, h, len(value)))
@@ -138,6 +148,9 @@ func putVersionHeader(b []byte, h VersionHeader) int {
 	if h.Marker {
 		b[1] |= flagMarker
 	}
+	if h.Deposit {
+		b[1] |= flagDeposit
+	}
 	putUint64(b[2:], uint64(h.Op.Session))
 	n := 10 + binary.PutUvarint(b[10:], h.Op.Sequence)
 	switch {
@@ -187,6 +200,9 @@ func decodeVersion(b []byte) (h VersionHeader, value []byte, err error) {
 	case flagTombstone | flagDeletesValue:
 		h.Version = 1
 	case flagTombstone, flagTombstone | flagMarker:
+	case flagTombstone | flagMarker | flagDeposit:
+		h.Deposit = true
+		return h, r.Rest(), r.Err()
 	default:
 		r.Fail("version flags %#x", flags)
 	}

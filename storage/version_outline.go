@@ -4,12 +4,15 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"github.com/cockroachdb/pebble/v2"
+
 	"github.com/kiloraft/kiloraft/shard"
 )
 
 // Pebble keeps some records apart from their keys: large ones in blob files, and a key's older versions in the value blocks of
 // a table. To fetch one costs a read of another block, and its length is known without that. Only a version with a value is longer
-// than a header. So a walk that needs no value and no header fetches no long record.
+// than a header. So a walk that needs no value and no header fetches no long record. The exception is a deposit, which
+// has an attribute.
 
 // Bounds of the length of a header with a value.
 const (
@@ -27,9 +30,18 @@ type versionOutline struct {
 	fetched    bool
 }
 
+// isDistantValue reports whether a record is apart from its key, and known to have a value without a fetch.
+func isDistantValue(record *pebble.LazyValue) bool {
+	if record.Fetcher == nil || record.Len() <= versionHeaderBytesMax {
+		return false
+	}
+	attribute, _ := record.TryGetShortAttribute()
+	return attribute != attributeDeposit
+}
+
 // outline returns the outline of the version at the iterator's position. key and rev are for the error.
 func (v *View) outline(key []byte, rev shard.Revision) (versionOutline, error) {
-	if record := v.it.LazyValue(); record.Fetcher != nil && record.Len() > versionHeaderBytesMax {
+	if record := v.it.LazyValue(); isDistantValue(&record) {
 		return versionOutline{valueBytes: record.Len() - versionHeaderBytesMin}, nil
 	}
 	h, value, err := v.read(true)

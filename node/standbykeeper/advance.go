@@ -34,7 +34,8 @@ const (
 type change struct {
 	*pb.Record
 	writes      []byte
-	settleLater bool // a shard that is down must not keep the source fenced
+	deposits    []shard.Command // precede the record
+	settleLater bool            // a shard that is down must not keep the source fenced
 }
 
 // hasApplied reports whether a request is the last one again. A caller repeats it if the answer is late.
@@ -45,9 +46,14 @@ func refusef(format string, args ...any) error {
 }
 
 // Advance makes a change of the process that follows. The error is shard.ErrConflict if another request came first.
-func Advance(cluster Cluster, q *pb.AdvanceRequest, now int64) (*pb.Record, error) {
+// Only a piece needs staging.
+func Advance(cluster Cluster, q *pb.AdvanceRequest, staging Staging, now int64) (*pb.Record, error) {
 	if h := q.GetHold(); h != nil {
 		return update(cluster, func(c *change) error { return c.hold(h.Standby, h.Revision, now) })
+	}
+	piece, err := staging.withoutPinnedBookmarks(cluster, q.GetPiece())
+	if err != nil {
+		return nil, err
 	}
 	return update(cluster, func(c *change) error {
 		switch {
@@ -72,8 +78,8 @@ func Advance(cluster Cluster, q *pb.AdvanceRequest, now int64) (*pb.Record, erro
 			return refusef("has no source yet")
 		case q.GetPins() != nil:
 			return c.notePins(q.GetPins())
-		case q.GetPiece() != nil:
-			return c.stage(q.GetPiece())
+		case piece != nil:
+			return c.stage(piece, staging)
 		}
 		return c.writeLeases(q.GetLeases().GetLeases())
 	})
@@ -122,12 +128,14 @@ func (c *change) discardUnsealed() {
 	}
 }
 
-func (c *change) stage(p *pb.Piece) error {
+func (c *change) stage(p *pb.Piece, staging Staging) error {
 	if err := c.checkPiece(p); err != nil {
 		return err
 	}
 	if len(p.Rows) > 0 {
-		c.writes = role.AppendWrite(c.writes, pieceKey(c.Staged), p.Rows)
+		var stored storedPiece
+		stored, c.deposits = staging.divide(p.Rows, shard.Revision(c.Position.GetRevision()))
+		c.writes = role.AppendWrite(c.writes, pieceKey(c.Staged), stored.encode())
 		c.Staged++
 	}
 	if p.Seal == nil {

@@ -7,7 +7,8 @@
 // # Following
 //
 // The source's writes arrive as pieces of rows, which keep their revisions. A shard cannot take a row back, so a piece is
-// first stored in the meta shard. It is sealed when it ends with a whole revision. Then:
+// first stored in the meta shard, except for pinned rows, which wait in their locality (deposit.go). It is sealed when
+// it ends with a whole revision. Then:
 //
 //	1  replay the sealed pieces in the shards, one after the other. No read sees these rows yet
 //	2  tell the oracle the new position. That is the newest revision of a standby
@@ -23,6 +24,7 @@
 //   - A request that is repeated before any other takes effect once, and succeeds again.
 //   - Any number of nodes may settle a record, and stop anywhere. Shards skip rows that they have and roles that are over.
 //   - A standby serves only after all sealed pieces are replayed. No other piece ever reaches a shard.
+//   - From cluster version 16 on, a row of a pinned prefix is stored only by shards of that prefix.
 //   - A fence names an attempt of one standby. A lift removes no fence of a later attempt.
 //
 // The code is sequential, and waits only in Cluster. So a simulation can drive it on a coroutine.
@@ -42,5 +44,8 @@
 //     source's continuity, the reason for a stop, the ID of the last request, and the progress of the first copy.
 //     Version 11 adds the revision of the source's users, and version 16 the pins that were copied from the source.
 //   - The meta shard stores each piece under "standby/" followed by its 8-byte number. Rows are encoded as in a
-//     restore, and a row with version 0 is a delete.
+//     restore, and a row with version 0 is a delete. From version 16 on, a piece with deposits begins with the byte 0,
+//     their revision and their number as uvarints, and their keys, each after its length. Its other rows follow.
+//   - From version 16 on, command 62 writes or reads a deposit if its Expect is not empty. That has the byte 0 to write
+//     or 1 to read, and the revision as a uvarint. A deposit is a version with the flags 35, followed by rows.
 package standbykeeper

@@ -31,6 +31,10 @@ type keeper struct {
 	cluster Cluster
 	record  *pb.Record
 	stored  []byte
+
+	// Neither a sealed piece nor the rows of a deposit change, so the last ones need not be read again.
+	loaded    *loadedPiece
+	deposited []shard.Command
 }
 
 // Read returns the record.
@@ -107,6 +111,12 @@ func (k *keeper) write(c change) error {
 	if err != nil {
 		return err
 	}
+	if len(c.deposits) > 0 {
+		if _, err := k.cluster.Do(c.deposits...); err != nil {
+			return err
+		}
+		k.deposited = c.deposits
+	}
 	if err := k.writeIfUnchanged(role.AppendWrite(c.writes, RecordKey(), value)); err != nil {
 		return err
 	}
@@ -161,12 +171,28 @@ func (k *keeper) step(c *change) error {
 	}
 	c.writes = role.AppendWrite(nil, pieceKey(c.Dropped), nil)
 	c.Dropped++
-	if c.State == pb.State_COPYING {
-		return nil
+	piece, err := k.load(c.Dropped - 1)
+	if err == nil && c.State != pb.State_COPYING {
+		err = k.assignTouched(piece)
 	}
-	return k.sendPiece(c.Dropped-1, func(rows []shard.Row) shard.Command {
-		return assignCommand(rows[0].Key, k.assignment())
-	})
+	if err != nil {
+		return err
+	}
+	return k.emptyDeposits(piece.storedPiece)
+}
+
+// assignTouched raises the last revision of the shards that have rows or deposits of a piece. Garbage collection needs
+// that for both.
+func (k *keeper) assignTouched(piece *loadedPiece) error {
+	a := k.assignment()
+	if piece.partial && a.Floor < uint64(piece.revision) { // a higher floor has just been assigned to all shards
+		return k.assignAll(a)
+	}
+	touched := slices.Clone(piece.groups)
+	for i, key := range piece.deposits {
+		touched[i] = slices.Insert(slices.Clone(touched[i]), countBelow(touched[i], key), shard.Row{Key: key})
+	}
+	return k.sendRows(touched, func(rows []shard.Row) shard.Command { return assignCommand(rows[0].Key, a) })
 }
 
 func (k *keeper) assignment() role.Assignment {
@@ -187,19 +213,30 @@ func replayCommand(rows []shard.Row) shard.Command {
 	return shard.Command{Kind: role.KindReplay, Key: rows[0].Key, Value: encoded}
 }
 
-// sendPiece sends each shard one command for its rows of a piece. After a split it sends the rest again.
 func (k *keeper) sendPiece(number uint64, command func([]shard.Row) shard.Command) error {
-	piece, err := k.do(shard.Command{Kind: shard.KindGet, Key: pieceKey(number)})
+	piece, err := k.load(number)
 	if err != nil {
 		return err
 	}
-	if !piece.Found {
-		return errChanged
-	}
-	for rows := slices.Collect(shard.RestoreRows(piece.Value).All()); len(rows) > 0; {
-		chunks, err := k.divide(rows)
-		if err != nil {
-			return err
+	return k.sendRows(piece.groups, command)
+}
+
+// sendRows sends each shard one command for its rows of each group. After a split it sends the rest again.
+//
+// A shard logs its whole command, also the rows that a split has taken from it. So no command mixes groups, or a route
+// from before a pin would put pinned rows into the log of their neighbor.
+func (k *keeper) sendRows(groups [][]shard.Row, command func([]shard.Row) shard.Command) error {
+	for {
+		var chunks [][]shard.Row
+		for _, rows := range groups {
+			divided, err := k.divide(rows)
+			if err != nil {
+				return err
+			}
+			chunks = append(chunks, divided...)
+		}
+		if len(chunks) == 0 {
+			return nil
 		}
 		commands := make([]shard.Command, len(chunks))
 		for i, chunk := range chunks {
@@ -209,16 +246,18 @@ func (k *keeper) sendPiece(number uint64, command func([]shard.Row) shard.Comman
 		if err != nil {
 			return err
 		}
-		rows = nil
+		groups = nil
 		for i, chunk := range chunks {
-			rows = append(rows, chunk[countBelow(chunk, results[i].Resume):]...)
+			groups = append(groups, chunk[countBelow(chunk, results[i].Resume):])
 		}
 	}
-	return nil
 }
 
 // divide cuts rows at the borders that the router knows.
 func (k *keeper) divide(rows []shard.Row) (chunks [][]shard.Row, err error) {
+	if len(rows) == 0 {
+		return nil, nil
+	}
 	keys := make([]shard.KeyRange, len(rows))
 	for i, row := range rows {
 		keys[i].Start = row.Key

@@ -35,6 +35,9 @@ func (m *Machine) applyStandby(b *storage.Batch, c *shard.Command) (raftgroup.Re
 	}
 	switch c.Kind {
 	case role.KindReplay:
+		if c.IsAboutDeposit() {
+			return m.applyDeposit(b, c)
+		}
 		return m.replay(b, c.Value)
 	case role.KindWriteIf:
 		return m.writeIf(b, c)
@@ -66,7 +69,7 @@ func (m *Machine) replay(b *storage.Batch, rows shard.RestoreRows) (raftgroup.Re
 	s := &m.state
 	switch {
 	case !s.Role.Mode.Replays():
-		return raftgroup.Result{Err: &shard.NotReadyError{Shard: s.Descriptor.ID, Reason: "it is no standby"}}, nil
+		return m.noStandby(), nil
 	case len(s.Parts) > 0: // what a part has read must not change
 		return raftgroup.Result{Err: shard.ErrBusy}, nil
 	}
@@ -92,6 +95,10 @@ func (m *Machine) replay(b *storage.Batch, rows shard.RestoreRows) (raftgroup.Re
 	}
 	m.clearRecent()
 	return m.shardEnd(), nil
+}
+
+func (m *Machine) noStandby() raftgroup.Result {
+	return raftgroup.Result{Err: &shard.NotReadyError{Shard: m.state.Descriptor.ID, Reason: "it is no standby"}}
 }
 
 func (m *Machine) writeIf(b *storage.Batch, c *shard.Command) (raftgroup.Result, error) {

@@ -14,6 +14,7 @@ const (
 	KindAssignOracle = 61
 	// KindReplay writes those of the rows in Value that lie in the shard of Key, which is the first row's. They are
 	// encoded as shard.RestoreRows, in order of key and revision. Version 0 is a delete. Resume is as for KindAssign.
+	// If Expect has a Deposit, the command is about that instead.
 	KindReplay = 62
 	// KindWriteIf makes the writes in Value (AppendWrite) if the system key Key has the value Expect, or none if that
 	// is empty. Found in the result says whether it did.

@@ -9,6 +9,7 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/standbypb"
 	"github.com/kiloraft/kiloraft/node/standbykeeper"
+	"github.com/kiloraft/kiloraft/placement/pins"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/role"
@@ -50,6 +51,8 @@ type clusterPair struct {
 	powerFails      bool           // the second kill at each step crashes the whole cluster
 	punctual        bool           // no command arrives late
 	stops           []func()       // of the processes in the background
+	pins            *pins.Set      // by which package keeper stages rows; placement does not know them
+	requests        uint64         // of Advance, so far
 	// beforeSend, if it is not nil, runs before each write of package keeper. These then go one by one, the last first.
 	beforeSend func(shard.Command)
 }

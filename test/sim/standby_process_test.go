@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"maps"
@@ -120,6 +121,9 @@ func (c keeperCluster) Do(commands ...shard.Command) ([]shard.Result, error) {
 	if a, err := role.DecodeAssignment(commands[0].Value); err == nil {
 		step += fmt.Sprint(a.Mode)
 	}
+	if d, err := role.DecodeDeposit(commands[0].Expect); err == nil && commands[0].IsAboutDeposit() {
+		step += fmt.Sprint(d.Read, len(commands[0].Value) > 0)
+	}
 	if c.pair.kills == nil || c.pair.kills[step] == 2 {
 		return c.send(commands...)
 	}
@@ -176,7 +180,10 @@ func (c keeperCluster) step(q *pb.SwitchRequest) *pb.Record {
 
 func (p *standbyProcess) advance(q *pb.AdvanceRequest) {
 	p.request, q.Sequence = fmt.Sprintf("%T", q.Change), p.record.Sequence
-	p.record = orEnd(standbykeeper.Advance(p.at(p.standby), q, int64(p.run.loop.now)))
+	p.pair.requests++
+	staging := standbykeeper.Staging{Pins: p.pair.pins}
+	binary.BigEndian.PutUint64(staging.Nonce[:], p.pair.requests)
+	p.record = orEnd(standbykeeper.Advance(p.at(p.standby), q, staging, int64(p.run.loop.now)))
 }
 
 func (p *standbyProcess) position() shard.Revision {

@@ -29,6 +29,12 @@ var standbyScenarios = addScripts(map[string]scripted{
 	"StandbyMidReplay":        {withStandby(standbyMidReplay), standbyIdle},
 	"StandbyWithALaggingNode": {withStandby(standbyWithALaggingNode), standbyIdle},
 	"StandbyMergeInPromotion": {withStandby(standbyMergeInPromotion), standbyIdle},
+
+	"PinnedStandbyKilled":        {withStandby(pinned(standbyKilled)), standbyLoad},
+	"PinnedStandbyFallsBehind":   {withStandby(pinned(standbyFallsBehind)), standbyWithGC},
+	"PinnedStandbyAcceptsLoss":   {withStandby(pinned(standbyAcceptsLoss)), standbyLoad},
+	"PinnedStandbyLossMidReplay": {withStandby(pinned(standbyLossMidReplay)), standbyLoad},
+	"PinnedStandbyOnFullDisks":   {withStandby(pinned(standbyDepositsOnFullDisks)), standbyIdle},
 })
 
 func TestStandbyScenarios(t *testing.T) {
@@ -40,6 +46,7 @@ var standbyCrashScenarios = addScripts(map[string]scripted{
 	"StandbyUnderFaults":      {withStandby(standbyUnderFaults), standbyFaults},
 	"StandbyWithFaultyClocks": {withStandby(standbyUnderFaults), standbyClocks},
 	"StandbyLosesPower":       {withStandby(standbyLosesPower), standbyIdle},
+	"PinnedStandbyLosesPower": {withStandby(pinned(standbyLosesPower)), standbyIdle},
 })
 
 func TestStandbyScenariosWithCrashes(t *testing.T) {

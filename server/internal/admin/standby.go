@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"sync/atomic"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	pb "github.com/kiloraft/kiloraft/api/standbypb"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/node/standbykeeper"
 	"github.com/kiloraft/kiloraft/replica/lessor"
 	"github.com/kiloraft/kiloraft/server/internal/await"
@@ -62,7 +64,16 @@ func (s *Standby) Get(ctx context.Context, q *pb.GetRequest) (*pb.Status, error)
 
 // Advance is standbykeeper.Advance.
 func (s *Standby) Advance(ctx context.Context, q *pb.AdvanceRequest) (*pb.Status, error) {
-	return s.status(standbykeeper.Advance(commander{ctx, s.admin}, q, time.Now().UnixNano()))
+	var staging standbykeeper.Staging
+	if q.GetPiece() != nil && s.admin.cfg.Node.ClusterVersions().Active >= clusterversion.V16 {
+		pinned, err := await.Meta(ctx, s.admin.cfg.Catalog.ReadPins)
+		if err != nil {
+			return nil, err
+		}
+		staging.Pins = pinned
+		_, _ = rand.Read(staging.Nonce[:]) // it never fails
+	}
+	return s.status(standbykeeper.Advance(commander{ctx, s.admin}, q, staging, time.Now().UnixNano()))
 }
 
 // Switch is standbykeeper.Switch.
