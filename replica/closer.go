@@ -12,7 +12,7 @@ import (
 )
 
 // Closer gets closures for the replicas of a node (closure.go), and says what the node can read without asking
-// (closer_local.go). Its exported methods are safe for concurrent use, and only OpenView blocks.
+// (closer_local.go). Its exported methods are safe for concurrent use, and only OpenView and Count block.
 //
 //	follower's node                            leader's node
 //	ask for X, for all shards of a range  ->   wait for the writes up to X, confirm the leadership
@@ -140,7 +140,7 @@ func (c *Closer) Tick() {
 // closeNext closes some of the replicas that are behind the last tick. None is in an idle cluster. One with recent
 // writes may wait for the next (closer_busy.go).
 func (c *Closer) closeNext(all []*Replica) {
-	newest := c.newest()
+	newest := c.Newest()
 	c.busy.tick(c.ticked, len(all)/tickShardsMax)
 	for _, r := range c.busy.takeOverdue() {
 		c.ask(r, newest)
@@ -197,8 +197,8 @@ func (c *Closer) askOracle(ageMax time.Duration) {
 	})
 }
 
-// newest returns the newest revision that the node knows to be allocated.
-func (c *Closer) newest() shard.Revision {
+// Newest returns the newest revision that the node knows to be allocated.
+func (c *Closer) Newest() shard.Revision {
 	return max(c.store.NewestRevision(), c.store.cfg.RoutedRevision(), shard.InitialRevision)
 }
 

@@ -46,7 +46,7 @@ func (c *Closer) Local(span shard.Span) LocalState {
 	if l.Closed < oldest || unclosed < applied || l.Closed == shard.MaxRevision {
 		l.Closed = 0
 	}
-	l.Newest, l.Complete = max(c.newest(), l.Closed), bytes.Compare(reached, span.End) >= 0
+	l.Newest, l.Complete = max(c.Newest(), l.Closed), bytes.Compare(reached, span.End) >= 0
 	return l
 }
 

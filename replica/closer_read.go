@@ -13,11 +13,11 @@ import "github.com/kiloraft/kiloraft/shard"
 func (rd *read) awaitClosure() {
 	r, c, revision := rd.r, &rd.r.store.closer, rd.command.Revision
 	rd.awaitedClosure = true
-	if revision > c.newest() {
+	if revision > c.Newest() {
 		// A leader believes the revision of a question, so that of a client is checked first. A node that is cut off would
 		// hold the reader for as long as that takes, so the closure is for the next one. The leader may close more than
 		// it is asked for, and so a question that does not wait for the check often saves a round trip.
-		c.queue.Submit(func() { c.ask(r, c.newest()) })
+		c.queue.Submit(func() { c.ask(r, c.Newest()) })
 		r.store.cfg.Revisions.IsAllocated(revision, func(allocated bool, err error) {
 			if err == nil && allocated {
 				r.store.learnRevision(revision)

@@ -170,3 +170,20 @@ func FuzzDecodeCloseDatagram(f *testing.F) {
 		}
 	})
 }
+
+func TestIdleLeaderClosesWithoutATurn(t *testing.T) {
+	c := newCloserTest(t)
+	c.install(func(s *storage.ReplicaState) { s.LastRevision = 5 })
+	c.g.settled = true
+	if c.receive(datagramClose, closeMessage{shard: 7, asked: 9}); len(c.sent) != 1 || c.sent[0].revision != 9 {
+		t.Fatalf("answers %v, and %d reads wait for a turn", c.sent, len(c.g.reads))
+	}
+	c.g.settled = false // as for a leader that has a successor
+	if c.receive(datagramClose, closeMessage{shard: 7, asked: 10}); len(c.sent) != 1 {
+		t.Fatalf("answered before the leadership is confirmed: %v", c.sent)
+	}
+	c.g.confirm(&shard.NotLeaderError{Shard: 7})
+	if c.env.Drain(); len(c.sent) != 2 || c.sent[1].revision != 0 {
+		t.Errorf("a deposed leader answers %v", c.sent)
+	}
+}

@@ -35,23 +35,39 @@ type closure struct {
 // may name a higher one, or because of parts a lower one.
 func (r *Replica) makeClosure(revision shard.Revision, done func(closure)) {
 	addTo(&r.store.stats.Closures, 1)
+	r.confirmIdle(revision, func(closed shard.Revision) {
+		if closed == 0 {
+			r.makeClosureOnTurn(revision, done)
+			return
+		}
+		done(r.closureUpTo(closed))
+	})
+}
+
+// confirmIdle finds out what a read at an allocated revision would, but takes no turn of the group. These are the steps
+// 1 to 3 of an idle shard in watch.go. done gets a revision, not below the given one, up to which the published state
+// has all versions except those of its parts. It gets 0 if this replica is not an idle leader. It is called once, from
+// any goroutine.
+func (r *Replica) confirmIdle(revision shard.Revision, done func(closed shard.Revision)) {
+	l := r.leadership.Load() // first, so that the writes on their way are those of its term
+	newest := r.allocator.newestWithoutWait()
+	if !l.Leading || revision > newest || !r.writesInOrder() {
+		done(0)
+		return
+	}
+	r.group.ConfirmSettled(l.Term, revision, func(upTo shard.Revision) { done(min(newest, upTo)) })
+}
+
+func (r *Replica) makeClosureOnTurn(revision shard.Revision, done func(closure)) {
 	if !r.store.cfg.RoundTrip.IsLong() { // a higher revision spares the next question, but may need a roll call
 		revision = max(revision, r.allocator.newestWithoutWait())
 	}
 	rd := r.store.newRead(r, 0, func(p shard.Response) {
-		s, _ := r.State()
-		if p.Err != nil || s.Descriptor.IsFrozen() || s.Restoring() {
+		if p.Err != nil {
 			done(closure{})
 			return
 		}
-		for _, part := range s.Parts {
-			revision = min(revision, part.Last)
-		}
-		if !r.store.written.Load() {
-			revision = shard.InitialRevision
-		}
-		r.assertKnown(revision)
-		done(closure{revision, s.Descriptor.Epoch.Version, raftgroup.Position{Index: s.Applied, Term: s.AppliedTerm}})
+		done(r.closureUpTo(revision))
 	})
 	if rd == nil {
 		done(closure{})
@@ -59,6 +75,23 @@ func (r *Replica) makeClosure(revision shard.Revision, done func(closure)) {
 	}
 	rd.command = shard.Command{Kind: shard.KindWatch, Revision: revision} // needs no view; see answerConfirmations
 	r.allocator.awaitWrites(rd)
+}
+
+// closureUpTo returns the closure of the published state, which has all versions up to a revision except those of its
+// parts.
+func (r *Replica) closureUpTo(revision shard.Revision) closure {
+	s, _ := r.State()
+	if s.Descriptor.IsFrozen() || s.Restoring() {
+		return closure{}
+	}
+	for _, part := range s.Parts {
+		revision = min(revision, part.Last)
+	}
+	if !r.store.written.Load() {
+		revision = shard.InitialRevision
+	}
+	r.assertKnown(revision)
+	return closure{revision, s.Descriptor.Epoch.Version, raftgroup.Position{Index: s.Applied, Term: s.AppliedTerm}}
 }
 
 // closureRevision returns the revision of the replica's closure for a version of the epoch, or 0.

@@ -56,6 +56,7 @@
 // (read_at_revision.go). A follower serves it if its leader has closed it up to R (closure.go),
 // which the node's [Closer] asks for. A read for the nearest replica waits for that (closer_read.go), and any other
 // gets a NotLeaderError. A transaction that goes from shard to shard waits only a few times (closer_ahead.go).
+// Closed replicas also count keys together, without a request (closer_count.go).
 // No read writes to the log.
 // A stale read takes the newest revision that is closed, if that is recent (read_stale.go).
 //

@@ -20,9 +20,10 @@ import (
 // that name one of the leases. Any other version can only detach a key. So the answer may have too many keys but never
 // too few, and the lessor's deletes are conditional.
 //
-// That is what a scan at the revision waits for (read_at_revision.go). So each shard gets a read that waits like a scan
-// of its whole span, and reads nothing. Under a leader's lease that takes no message, and the group sleeps on. Then one
-// view serves all shards. A shard that takes too long is left out, so that it does not hold back the others.
+// That is what a scan at the revision waits for (read_at_revision.go). An idle leader without parts finds that out
+// without a turn of its group (Replica.confirmIdle). Any other gets a read that waits like a scan of its whole span,
+// and reads nothing. Then one view serves all shards. A shard that takes too long is left out, so that it does not hold
+// back the others.
 //
 // No shard waits for a sweep or for the end of another lease, or all leases would end late. The keys that a sweep has
 // yet to reach count as deleted.
@@ -104,12 +105,23 @@ func (f *leasedKeysSearch) closeShards() {
 	}
 	f.timer = s.cfg.Env.AfterFunc(searchWaitMax+s.cfg.RoundTrip.Times(2), s.cfg.DiskPool, f.stopWaiting)
 	for _, x := range shards {
-		d := x.descriptor
-		c := shard.Command{Kind: shard.KindFindLeased, Start: d.Span.Start, End: d.Span.End, Revision: f.request.Closed,
-			Leases: f.request}
-		s.read(x.r, &shard.Request{Target: shard.Target{EpochVersion: d.Epoch.Version}}, &c, nil,
-			func(p shard.Response) { f.shardAnswered(x, p.Err) })
+		x.r.confirmIdle(f.request.Closed, func(closed shard.Revision) {
+			if state, _ := x.r.State(); closed != 0 && len(state.Parts) == 0 && x.r.servesReads(x.descriptor) {
+				f.shardAnswered(x, nil)
+				return
+			}
+			f.readShard(x)
+		})
 	}
+}
+
+// readShard lets a shard wait for its writes and parts.
+func (f *leasedKeysSearch) readShard(x searchedShard) {
+	d := x.descriptor
+	c := shard.Command{Kind: shard.KindFindLeased, Start: d.Span.Start, End: d.Span.End, Revision: f.request.Closed,
+		Leases: f.request}
+	f.store.read(x.r, &shard.Request{Target: shard.Target{EpochVersion: d.Epoch.Version}}, &c, nil,
+		func(p shard.Response) { f.shardAnswered(x, p.Err) })
 }
 
 func (f *leasedKeysSearch) shardAnswered(x searchedShard, err error) {

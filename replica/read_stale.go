@@ -22,9 +22,9 @@ func (rd *read) readStale() {
 	behind := !known || closer.lags(span, required)
 	switch {
 	case behind && known && rd.r.leadership.Load().Leading:
-		c.Revision = closer.newest() // every node may have some replica that lags
+		c.Revision = closer.Newest() // every node may have some replica that lags
 	case behind:
-		closer.Close(span, closer.newest(), func() {}) // for the next attempt
+		closer.Close(span, closer.Newest(), func() {}) // for the next attempt
 		rd.fail(shard.ErrUnavailable)
 		return
 	case c.Kind == shard.KindGet:
