@@ -296,7 +296,7 @@ func New(cfg Config) (*Node, error) {
 		BeforeEnd: n.oracle.NoteLeaseEnd, Policy: n.policy.viewOfMetaLeader, Restore: n.appliedRestorePhase, NamedKeysMax: cfg.NamedLeaseKeysMax,
 		Standby: func() bool { return isStandby(cfg.Engine) }, RoleChanges: roleChanges,
 		ElectionTimeout: func() time.Duration { return n.host.ElectionTimeout() }, OutageEndedAt: n.metaOutageEndedAt,
-		Newest: n.oracle.Newest, ConfirmVouched: n.oracle.ConfirmVouched})
+		Newest: n.oracle.Newest, NewestVouched: n.oracle.NewestVouched})
 	n.leases = lessor.NewRememberingClient(n.router, n.revisions)
 	n.leases.ElectionTimeout = cfg.Raft.electionTimeout()
 	cores := max(cfg.Cores, 2)
@@ -313,7 +313,7 @@ func New(cfg Config) (*Node, error) {
 		RoundTrip: &n.roundTrip, Logger: cfg.Logger,
 		SendDatagram: (*datagramSender)(n).SendDatagram, RoutedRevision: n.router.NewestRevision, OwnWrites: ownWrites,
 		Quarantine: n.arbiter.spans, UnixNow: cfg.UnixNow, Overload: &n.overload,
-		Vouch:       func(node shard.NodeID) { n.rollCalls().Vouch(node) },
+		Vouch:       n.vouch,
 		HeardPolicy: heardPolicy, MetaWritten: n.metaWritten, SubscriptionBytes: cfg.SubscriptionBytes,
 	})
 	n.arbiter.store, n.arbiter.askOthers = n.store, n.reportsOfOthers
@@ -371,6 +371,13 @@ func (n *Node) leaderChanged(id shard.ID, l raftgroup.Leadership) {
 
 // rollCalls must not be called before n.host is set.
 func (n *Node) rollCalls() *rollcall.Caller { return n.host.RollCalls() }
+
+// vouch is replica.Config.Vouch and router.Config.Vouch.
+func (n *Node) vouch(target shard.NodeID) {
+	if target != n.cfg.Identity.Node {
+		n.rollCalls().Vouch(target)
+	}
+}
 
 // voucherFor is router.Config.Voucher.
 func (n *Node) voucherFor(target shard.NodeID) shard.Voucher {

@@ -54,6 +54,7 @@ func (n *Node) NewWatchRouter() *router.Router {
 		Env: n.cfg.Env, Dialer: values.Dialer(n.cfg.Dialer, n.router.ObserveRevision), Endpoints: n.endpoints(),
 		Cluster: n.cfg.Identity.Cluster, Logger: n.log, DirectOnly: true, RestoringIsFinal: true,
 		RoundTrip: &n.roundTrip, HeardPolicy: n.policy.Heard(), SuppliesValues: values.Supplies,
+		Vouch: n.vouch,
 	})
 	n.routers.add(r)
 	r.AddNodeAddresses(n.addresses.Addresses())

@@ -108,3 +108,27 @@ func TestOrphansAreLookedForAfterARecovery(t *testing.T) {
 		}
 	}
 }
+
+func TestSearchTakesNoTurnOfAnIdleLeader(t *testing.T) {
+	h := newTransactionTest(t)
+	h.revisions.next = 4
+	h.do(h.groups[0], put("\x02c", "v"))
+	h.leavePart(h.groups[1], 1, "b", "g")
+	h.groups[0].settled, h.groups[1].settled = true, true // the third leader may have a successor
+	q := &shard.LeaseRequest{IDs: []shard.LeaseID{5}}
+	h.store.cfg.Revisions.Allocate(1, func(first shard.Revision, _ error) { q.Closed = first })
+	var a answer
+	h.store.ExecuteTrusted(request(shard.Target{}, shard.Command{Kind: shard.KindFindLeased, Leases: q}), a.take)
+	h.env.Drain()
+	for i, want := range []int{0, 1, 1} {
+		if got := len(h.groups[i].reads); got != want {
+			t.Errorf("group %d has %d reads, want %d", i, got, want)
+		}
+	}
+	h.groups[2].confirm(&shard.NotLeaderError{Shard: h.groups[2].id})
+	h.settle(searchWaitMax+20*time.Millisecond, h.groups[1])
+	res, err := shard.DecodeLeaseResult(a.response(t).Result.Value)
+	if err != nil || len(res.Spans) != 1 || string(res.Spans[0].Start) != "\x02b" {
+		t.Errorf("%+v, %v", res, err)
+	}
+}

@@ -332,6 +332,8 @@ type testStore struct {
 	revisions *fakeRevisions
 	store     *Store
 	changes   []string // by DescriptorChanged
+
+	namedKeys []string // by puts, to the lessor
 }
 
 // newTestStore returns a store at the newest cluster version.
@@ -356,6 +358,7 @@ func newTestStoreAt(t testing.TB, version clusterversion.Version, adjust ...func
 	cfg.DescriptorChanged = func(d shard.Descriptor, leading bool, term uint64) {
 		h.changes = append(h.changes, fmt.Sprintf("shard %d epoch %v leading %v term %d", d.ID, d.Epoch, leading, term))
 	}
+	cfg.LeaseRights = withoutUsers{store: h}
 	for _, f := range adjust {
 		f(&cfg)
 	}

@@ -23,7 +23,7 @@ import (
 // putLeases are the leases that the puts of one write name.
 type putLeases struct {
 	then, otherwise []shard.LeaseID
-	keys            []shard.LeasedKey // of these puts, in the command; nil unless the lessor checks rights
+	keys            []shard.LeasedKey // of these puts, in the command; nil unless namesKeys
 	// namedAfter was allocated before an early question named the keys, and found the leases alive. 0: none has.
 	namedAfter shard.Revision
 }
@@ -35,8 +35,7 @@ func (s *Store) newPutLeases(q *shard.Request, c *shard.Command) *putLeases {
 		return nil
 	}
 	l := &putLeases{then: then, otherwise: otherwise}
-	// The sender may have heard before this node of the cluster version, or that authentication is enabled.
-	if q.User == "" && !s.cfg.ChecksLeaseRights() {
+	if !s.namesKeys(q, l) {
 		return l
 	}
 	if c.Kind == shard.KindPut {
@@ -50,6 +49,20 @@ func (s *Store) newPutLeases(q *shard.Request, c *shard.Command) *putLeases {
 		}
 	}
 	return l
+}
+
+// unaskedKeysMax bounds the keys that a write names although nobody's rights are checked.
+const unaskedKeysMax = 16
+
+// namesKeys reports whether the questions of a write name its keys. The lessor needs them to check rights. It also
+// looks for the keys of a small lease only under these names, so a name must be exactly the key that is stored.
+func (s *Store) namesKeys(q *shard.Request, l *putLeases) bool {
+	// The sender may have heard before this node of the cluster version, or that authentication is enabled.
+	if q.User != "" || s.cfg.ChecksLeaseRights() {
+		return true
+	}
+	return len(l.then)+len(l.otherwise) <= unaskedKeysMax && s.gate.IsActive(clusterversion.V15) &&
+		!slices.ContainsFunc(l.then, sharedlease.IsID) && !slices.ContainsFunc(l.otherwise, sharedlease.IsID)
 }
 
 // askDead asks for the leases of some writes, and names their keys if all of them have these.

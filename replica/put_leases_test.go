@@ -243,3 +243,28 @@ func TestUsersWriteAsksTheLessorOnce(t *testing.T) {
 		}
 	}
 }
+
+// withoutUsers is the LeaseRights of a testStore. It notes the keys that puts name, and asks the store's Leases.
+type withoutUsers struct {
+	LeaseRights
+	store *testStore
+}
+
+func (l withoutUsers) Attaching(ids []shard.LeaseID, keys []shard.LeasedKey, done func([]shard.LeaseID, error)) {
+	for _, k := range keys {
+		l.store.namedKeys = append(l.store.namedKeys, string(k.Key[1:]))
+	}
+	l.store.store.cfg.Leases.Dead(ids, done)
+}
+
+func (withoutUsers) NoLeaseEnded(_, _ shard.Revision) bool { return false }
+
+// The lessor looks for the keys of a small lease only under these names.
+func TestPutNamesTheKeyThatItStores(t *testing.T) {
+	for key, c := range writesWithLease() {
+		h := newPutLeasesTest(t)
+		if h.expect(c, nil); !slices.Equal(slices.Compact(h.namedKeys), []string{key}) {
+			t.Errorf("the put of %q names %q", key, h.namedKeys)
+		}
+	}
+}

@@ -61,6 +61,7 @@ func (s *subscription) leave() {
 func (b *bundle) ask(wanted shard.Revision) {
 	if !b.asking && b.closed < wanted {
 		b.asking = true
+		b.watch.vouchFor(b.conn)
 		b.conn.sendControl(watchControl{watch: b.watch.number, closeUpTo: wanted})
 	}
 }

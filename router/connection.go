@@ -57,6 +57,7 @@ type connection struct {
 	doubtTimer     timer // see failover.go
 	health
 	bundles map[uint64]*bundle // by the number of their watch
+	vouched shard.Revision     // the highest question of a watch that had a voucher
 
 	// Guarded by node.mu:
 	open            bool // false: given up; whatever still arrives is ignored

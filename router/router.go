@@ -52,6 +52,9 @@ type Config struct {
 	// Voucher returns a voucher for requests that are sent to another node now, or the zero value. It must not block.
 	// Only nodes set it.
 	Voucher func(target shard.NodeID) shard.Voucher
+	// Vouch confirms the leaders of another node up to the newest revision that the router's own node knows. It must
+	// not block. Only the watch routers of nodes set it.
+	Vouch func(target shard.NodeID)
 	// SuppliesValues reports whether the Dialer can put back the values that a shard's leader omits from events
 	// (shard.WatchOmitValues). Only the watch routers of nodes set it.
 	SuppliesValues func(shard.ID) bool

@@ -127,7 +127,7 @@ func (conn *connection) packLocked(buf []byte) []byte {
 		}
 		attempt := shard.Request{ID: q.id, Target: q.target, Command: q.command, PolicySequence: q.check.sequence,
 			User: q.user}
-		if kind := shard.Kind(q.command[0]); kind.IsWrite() || kind.IsQuestionOfPut() {
+		if kind := shard.Kind(q.command[0]); kind.IsWrite() || kind.IsVouchedForLessor() {
 			attempt.VoucherNode, attempt.VoucherEpoch = voucher.Node, voucher.Epoch
 		}
 		buf = shard.AppendRequest(buf, &attempt)

@@ -231,6 +231,7 @@ func (s *subscription) renew() {
 func (s *subscription) ask(wanted shard.Revision) {
 	if s.asked <= s.closed && s.closed < wanted && s.isHeard() {
 		s.asked = wanted
+		s.watch.vouchFor(s.request.conn)
 		s.request.conn.sendControl(watchControl{id: s.request.id, closeUpTo: wanted})
 	}
 }

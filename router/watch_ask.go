@@ -58,6 +58,15 @@ func (w *Watch) ask() {
 	}
 }
 
+// vouchFor spares a node the roll call that a question for progress would need. A busy node has usually had one, so
+// the questions for events send no voucher.
+func (w *Watch) vouchFor(conn *connection) {
+	if vouch := w.router.cfg.Vouch; vouch != nil && w.owesProgress() && conn.vouched < w.asked {
+		conn.vouched = w.asked
+		vouch(conn.node.id)
+	}
+}
+
 // nextRound returns the earliest time of the next round.
 func (w *Watch) nextRound() time.Duration {
 	if w.pauseEnds <= w.nextAsk || slices.ContainsFunc(w.loose, (*subscription).needsRound) {

@@ -3,6 +3,7 @@ package router_test
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -40,9 +41,10 @@ func newWatchHarness(t *testing.T, shards, bufferBytes int) *watchHarness {
 	return newWatchHarnessWith(t, shards, router.WatchOptions{After: 1, BufferBytes: bufferBytes})
 }
 
-func newWatchHarnessWith(t *testing.T, shards int, o router.WatchOptions) *watchHarness {
+func newWatchHarnessWith(t *testing.T, shards int, o router.WatchOptions,
+	change ...func(*router.Config)) *watchHarness {
 	o.Span = shard.UserSpan()
-	w := &watchHarness{harness: newHarness(t, routertest.NewCluster(1, 3, shards))}
+	w := &watchHarness{harness: newHarness(t, routertest.NewCluster(1, 3, shards), change...)}
 	w.cluster.Answer = func(n shard.NodeID, q *shard.Request, c *shard.Command) (shard.Response, bool) {
 		address := w.cluster.AddressOf(n)
 		if c.Kind == shard.KindWatchControl && c.Op.Sequence != 0 {
@@ -352,5 +354,24 @@ func TestWatchLeavesAStalledStream(t *testing.T) {
 	w.net.Stall(first.address)
 	if w.env.Advance(7 * time.Second); w.attemptFor("a") == first {
 		t.Error("the watch still waits on the stalled stream")
+	}
+}
+
+func TestOnlyQuestionsForProgressHaveVouchers(t *testing.T) {
+	var vouched []shard.NodeID
+	w := newWatchHarnessWith(t, 9, router.WatchOptions{After: 1}, func(c *router.Config) {
+		c.Vouch = func(node shard.NodeID) { vouched = append(vouched, node) }
+	})
+	w.attempts[0].send(5, 5, "a")
+	for _, a := range w.attempts[1:] {
+		a.send(5, 0)
+	}
+	if len(vouched) > 0 {
+		t.Errorf("vouchers for an event: %v", vouched)
+	}
+	w.watch.RequestProgress(7)
+	w.env.Advance(time.Millisecond)
+	if slices.Sort(vouched); !slices.Equal(vouched, []shard.NodeID{1, 2, 3}) {
+		t.Errorf("vouchers for progress: %v", vouched)
 	}
 }

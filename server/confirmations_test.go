@@ -31,7 +31,11 @@ func startCounted(t *testing.T) (c *clustertest.Cluster, growth func(counter str
 }
 
 func leasesOfLastNode(t *testing.T, c *clustertest.Cluster) etcdpb.LeaseClient {
-	conn, err := grpc.NewClient(c.Endpoints[len(c.Endpoints)-1], grpc.WithTransportCredentials(insecure.NewCredentials()))
+	return leasesOf(t, c.Endpoints[len(c.Endpoints)-1])
+}
+
+func leasesOf(t *testing.T, address string) etcdpb.LeaseClient {
+	conn, err := grpc.NewClient(address, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -149,4 +153,35 @@ func TestComparesOfAWriteNeedNoRollCall(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+// A follower's voucher confirms the lessor.
+func TestKeepAliveThroughAFollowerNeedsNoRollCall(t *testing.T) {
+	cputest.Long(t)
+	c, growth := startCounted(t)
+	const keepAlives = 300
+	var calling int
+	for i, address := range c.Endpoints {
+		leases, id := leasesOf(t, address), int64(i+1)
+		if _, err := leases.LeaseGrant(t.Context(), &etcdpb.LeaseGrantRequest{ID: id, TTL: 600}); err != nil {
+			t.Fatal(err)
+		}
+		stream, err := leases.LeaseKeepAlive(t.Context())
+		calls := growth("kiloraft_roll_calls_total", func() {
+			for i := 0; err == nil && i < keepAlives; i++ {
+				if err = stream.Send(&etcdpb.LeaseKeepAliveRequest{ID: id}); err == nil {
+					_, err = stream.Recv()
+				}
+			}
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if calls >= keepAlives {
+			calling++
+		}
+	}
+	if calling == len(c.Endpoints) {
+		t.Error("keep-alives through every node make roll calls")
+	}
 }

@@ -35,10 +35,11 @@ const (
 	KindMayAttach Kind = 36 // IDs, User; fails unless the user may attach keys to the leases
 )
 
-// IsQuestionOfPut reports whether a command asks the lessor about the leases of puts. It changes no lease, and its
-// request may have a voucher.
-func (k Kind) IsQuestionOfPut() bool {
-	return k == KindDeadLeases || k == KindAttaching || k == KindMayAttach
+// IsVouchedForLessor reports whether a node's request to the lessor has a voucher. Such a command neither begins nor
+// ends a lease.
+func (k Kind) IsVouchedForLessor() bool {
+	return k == KindDeadLeases || k == KindAttaching || k == KindMayAttach ||
+		k == KindKeepAlive || k == KindTimeToLive || k == KindLeaseKeys
 }
 
 // Limits of leases. Those of the time to live are etcd's.

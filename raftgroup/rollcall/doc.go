@@ -44,7 +44,8 @@
 //	                 by any answer, call or voucher        the progress of watches
 //	voucher          when the request was sent, if the     a node's request for revisions;    0     Arrival.Vouchers
 //	                 two nodes are a quorum                a write that a node passes on;
-//	                                                       a put's question for its leases
+//	                                                       a node's question for leases, and
+//	                                                       its keep-alives
 //	earlier call     after the write arrived, by a call    all other writes on the oracle's   0-1   Arrival.Call
 //	                 that overlaps its other waits         node
 //	roll call        now, by a new call                    all other requests                 1     Caller.Confirm

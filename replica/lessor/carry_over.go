@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -133,10 +134,30 @@ func (t *term) takeOver(records []record) {
 			t.schedule(l)
 		default:
 			l.keptAlive = r.checkpointed
-			l.deadline.at = deadlineAfter(now, withGrace(r.ttl-(clock-r.clock)))
+			l.deadline.at = deadlineAfter(now, withGrace(r.ttl-max(clock-r.clock-r.grantCover(), 0)))
 			t.schedule(l)
 		}
 	}
+}
+
+// grantCoverMax is longer than a near client takes from a grant to its first keep-alive. After a change of leader a
+// lease that nobody renews ends later by as much, so it is no more than the precision of expiry.
+const grantCoverMax = tickInterval
+
+// grantCover returns for how long after record.clock a new leader assumes keep-alives, if the record does not say
+// "renewed". Clients send their first keep-alive right after the grant, and it would otherwise cost a second write.
+func (r *record) grantCover() time.Duration {
+	if r.checkpointed || r.isShared() {
+		return 0
+	}
+	return grantCoverMax
+}
+
+// isCoveredByGrant reports whether a keep-alive needs no write, although the record does not say "renewed". Leaders
+// of earlier cluster versions assume no such keep-alive.
+func (t *term) isCoveredByGrant(l *lease, now time.Duration) bool {
+	cover := l.grantCover()
+	return cover > 0 && t.clock.at(now) < l.clock+cover && t.cfg.Gate.IsActive(clusterversion.V16)
 }
 
 // withGrace returns how long a new leader lets a lease live that has some time left; less than 0 if it is overdue. Its
@@ -167,7 +188,7 @@ const (
 	checkpointsMax = 500
 )
 
-// plan sets the alarm of a lease whose record says "renewed".
+// plan sets the alarm of a lease whose record does not name its last keep-alive.
 func (c *checkpoints) plan(l *lease) {
 	if l.checkpoint.at = l.renewedAt; !l.inherited {
 		l.checkpoint.at += min(l.ttl/2, checkpointSilence)

@@ -176,7 +176,7 @@ func (t *term) examine(checks checkSet, access auth.Access, done func()) {
 	ids, rest := slices.Sorted(maps.Keys(checks)), findingAllowed
 	var read func(from shard.LeasedKey)
 	read = func(from shard.LeasedKey) {
-		t.search(shard.LeaseRequest{IDs: ids, From: from}, func(p *page) {
+		t.atNewest(t.search, shard.LeaseRequest{IDs: ids, From: from}, func(p *page) {
 			if !p.complete() {
 				rest = findingIncomplete
 			}
@@ -236,6 +236,7 @@ func (t *term) noteAttaching(l *lease, key []byte) (watched bool) {
 	for _, c := range running {
 		c.outdated = c.outdated || !covers(c.rights)
 	}
+	t.addCandidate(l, key)
 	allowed := func(v verdict) bool { return v.finding == findingAllowed }
-	return len(running) > 0 || slices.ContainsFunc(l.verdicts, allowed)
+	return len(running) > 0 || l.candidates != nil || slices.ContainsFunc(l.verdicts, allowed)
 }

@@ -52,15 +52,17 @@ func (t *term) serveUpTo(last *unconfirmedBatch, newest shard.Revision, err erro
 	t.confirm()
 }
 
-// confirmVouched serves the question of a put after a confirmation of its own, which needs no message if the sender and
-// this node are a quorum. The voucher is of the moment when the question was sent, so it counts for no other request.
+// confirmVouched serves a request after a confirmation of its own, which needs no message if the sender and this node
+// are a quorum. The voucher is of the moment when the request was sent, so it counts for no other one. The request may
+// overtake earlier ones, which is why no grant or revoke comes this way.
 func (t *term) confirmVouched(q *request, v shard.Voucher) {
-	t.cfg.ConfirmVouched(v, func(err error) {
+	t.cfg.NewestVouched(v, func(newest shard.Revision, err error) {
 		t.submit(func() {
 			if err != nil {
 				t.fail(q, err)
 				return
 			}
+			q.newest = newest
 			t.serve(q)
 		})
 	})

@@ -7,8 +7,9 @@
 // # The simple case
 //
 // A lease is a record in the system keyspace, and a deadline in the leader's memory. A keep-alive moves the deadline
-// and usually writes nothing. The lessor does not know the keys: each version names its lease, and each store has an
-// index of these versions (storage/lease_index.go).
+// and usually writes nothing. The record does not name the keys: each version names its lease, and each store has an
+// index of these versions (storage/lease_index.go). Of a small lease that it has granted itself, the lessor also knows
+// which keys can have it, and asks only their shards (candidates.go).
 //
 // # A put must not slip past the end
 //
@@ -17,7 +18,8 @@
 //
 //	1  write "ending" into the record. When that is applied, the lease is dead for puts and keep-alives
 //	2  E = the newest revision. No put that has found the lease alive is above it
-//	3  ask all nodes for the lease's keys, in shards that have all their writes up to E (search.go)
+//	3  ask all nodes for the lease's keys, in shards that have all their writes up to E (search.go); or read its
+//	   candidates at E
 //	4  delete each key if its newest value still names the lease, and it was attached up to E
 //	5  if the answers covered all shards and all deletes succeeded, remove the record; else go to 2
 //
@@ -52,7 +54,8 @@
 //	"renewed"       keep-alives are answered from memory    a new leader gives the whole TTL
 //	not "renewed"   the last one was at record.clock        a new leader gives the rest, by the lease clock
 //
-// A grant writes the second form. A keep-alive that finds it writes the first, and is answered when that is applied. A
+// A grant writes the second form. A keep-alive that finds it writes the first, and is answered when that is applied.
+// Only one that follows the grant within 100 ms writes nothing, because a new leader assumes it (record.grantCover). A
 // checkpoint writes the second form again: when the holder has been silent for a while, and at the start of each term.
 // So a dead holder's lease gets its whole TTL from one new leader at most, and only if it had lost little of it.
 //
@@ -106,7 +109,7 @@
 //   - A lease does not expire before its TTL has passed, on the leaders' clocks, since a grant or an answered keep-alive
 //     was sent. No clock is compared with that of another node.
 //   - If the applied record of a lease does not say "renewed", every answered keep-alive was sent before the lease clock
-//     passed record.clock.
+//     passed record.clock by record.grantCover.
 //   - A lease that was reported dead is not alive again without a grant.
 //   - A refusal is an error. No answer says that a living lease has ended, and a revoke succeeds only if it is gone.
 //   - Without leases and without a restore there is no timer.

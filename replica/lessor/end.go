@@ -133,9 +133,13 @@ func (t *term) runRound(n *lane) {
 			t.planRound(n)
 		}
 	}
-	t.search(t.searchRequest(n, passes), func(found *page) {
+	find := t.search
+	if n == &t.fresh {
+		find = t.find
+	}
+	t.atNewest(find, t.searchRequest(n, passes), func(found *page) {
 		keys, complete := found.keys, found.complete()
-		wait := t.waitsForGap(complete)
+		wait := !found.ofCandidates && t.waitsForGap(complete)
 		for i, p := range passes {
 			if wait {
 				p.from, p.failed = nil, true

@@ -68,9 +68,10 @@ func deadlineAfter(now, d time.Duration) time.Duration { return min(now, never-d
 func (t *term) schedule(l *lease) {
 	l.state = stateAlive
 	t.deadlines.set(&l.deadline)
-	if l.renewed {
+	if l.renewed || (l.keptAlive && !l.checkpointed) { // the record lacks its last keep-alive
 		t.checkpoints.plan(l)
-	} else {
+	}
+	if !l.renewed {
 		t.clock.users[ttlClass(l.ttl)]++
 	}
 	t.setTimer()
@@ -88,9 +89,12 @@ func (t *term) unschedule(l *lease) {
 	}
 }
 
-// extend serves a keep-alive of a lease in stateAlive whose record says "renewed".
+// extend serves a keep-alive of a lease in stateAlive whose record covers it.
 func (t *term) extend(l *lease, now time.Duration) {
 	t.overdue.remove(l)
+	if !l.renewed {
+		t.clock.users[ttlClass(l.ttl)]-- // schedule counts it again
+	}
 	l.keptAlive = true
 	l.renew(now)
 	t.schedule(l)

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -125,6 +126,7 @@ func TestWritesForLivingHoldersAreBounded(t *testing.T) {
 			w.grant(id+1, ttl)
 			q.IDs = append(q.IDs, id+1)
 		}
+		w.Advance(grantCoverMax) // so that the first round writes "renewed"
 		for round := range rounds + 1 {
 			if w.serve(shard.Command{Kind: shard.KindKeepAlive, Leases: q}); round == 0 {
 				w.writes = 0
@@ -250,5 +252,37 @@ func TestSaveClockAlwaysReturns(t *testing.T) {
 			t.Errorf("%d calls while writes return %v", calls, w.writeErr)
 		}
 		w.writeErr = nil
+	}
+}
+
+func TestKeepAliveRightAfterAGrantWritesNothing(t *testing.T) {
+	const ttl = 20 * time.Second
+	for _, c := range []struct {
+		version clusterversion.Version
+		after   time.Duration
+		writes  int
+	}{
+		{clusterversion.V16, grantCoverMax - time.Millisecond, 0},
+		{clusterversion.V16, grantCoverMax, 1},
+		{clusterversion.V15, 0, 1},
+	} {
+		w := newWorld(0)
+		w.Lessor.cfg.Gate = gateAt(c.version)
+		w.grant(1, ttl)
+		w.Advance(c.after)
+		before, sent := w.writes, w.Now()
+		if a := w.ask(shard.KindKeepAlive, 1); a.err != nil || a.Leases[0].TTL != ttl || w.writes-before != c.writes {
+			t.Errorf("%+v: %+v after %d writes", c, a, w.writes-before)
+		}
+		w.Advance(time.Second)
+		w.SaveClock(func() {}) // so that the change of leader loses no time
+		w.Advance(0)
+		w.nextTerm()
+		if left := w.ask(shard.KindTimeToLive, 1).Leases[0].Remaining; w.Now()+left < sent+ttl {
+			t.Errorf("%+v: the next leader ends the lease %v after its keep-alive", c, w.Now()+left-sent)
+		}
+		if w.Advance(ttl + time.Second); w.markedAt[1] < sent+ttl {
+			t.Errorf("%+v: the lease ends %v after its keep-alive", c, w.markedAt[1]-sent)
+		}
 	}
 }

@@ -16,10 +16,11 @@ type lease struct {
 
 	keptAlive  bool          // as far as this term knows
 	renewedAt  time.Duration // on the node's clock; no answered keep-alive was sent later
-	checkpoint alarm         // set while the record says "renewed"
+	checkpoint alarm         // set while the record does not name the last keep-alive
 	inherited  bool          // renewedAt is the beginning of the term
 
-	verdicts verdicts // check.go
+	verdicts   verdicts    // check.go
+	candidates *candidates // candidates.go; nil if its keys are not known
 
 	deletedAt shard.Revision // of the last deletes of its keys; 0: none
 
@@ -101,6 +102,7 @@ func (t *term) save(l *lease, state leaseState) {
 // remove removes an ending lease that has no keys any more.
 func (t *term) remove(l *lease) {
 	t.write(&shard.Command{Kind: shard.KindDelete, Key: recordKey(l.id)}, func() {
+		t.endCandidates(l)
 		delete(t.leases, l.id)
 		t.stats.leases.Add(-1)
 		t.stats.ending.Add(-1)

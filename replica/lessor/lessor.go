@@ -48,8 +48,8 @@ type Config struct {
 	// Newest is that of the node's revision.Oracle. The lessor confirms its leadership by asking for the newest
 	// revision, which its results name.
 	Newest func(done func(newest shard.Revision, err error))
-	// ConfirmVouched is that of the same oracle.
-	ConfirmVouched func(v shard.Voucher, done func(error))
+	// NewestVouched is that of the same oracle.
+	NewestVouched func(v shard.Voucher, done func(newest shard.Revision, err error))
 }
 
 // Lessor keeps the leases while its node leads the meta shard. Otherwise it answers with a NotLeaderError. It is safe
@@ -177,7 +177,8 @@ type term struct {
 	standby     bool   // by the latter
 	roleChanges uint64 // at the beginning
 
-	leases map[shard.LeaseID]*lease
+	leases         map[shard.LeaseID]*lease
+	candidateBytes int // of their lists of candidates
 
 	requests    list.List           // all without an answer
 	unconfirmed []*request          // wait for the next confirmation
@@ -252,7 +253,7 @@ func (t *term) close() {
 
 func (t *term) accept(q *request, v shard.Voucher) {
 	q.place = t.requests.PushBack(q)
-	if v.Epoch != 0 && q.kind.IsQuestionOfPut() && t.mayConfirm {
+	if v.Epoch != 0 && q.kind.IsVouchedForLessor() && t.mayConfirm {
 		t.confirmVouched(q, v)
 		return
 	}

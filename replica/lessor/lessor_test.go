@@ -44,6 +44,7 @@ type world struct {
 	answering      shard.Span
 	slow           []shard.Span
 	searches       int
+	gets           []shard.Revision // at which keys were read
 	pageKeys       int
 	holdLaterPages bool
 
@@ -66,7 +67,7 @@ func newWorld(leasesMax int) *world {
 		Env: w, Gate: w.gate, KV: w, Logger: slog.Default(), LeasesMax: leasesMax, Newest: w.newest,
 		Meta:            func() (Meta, bool) { return w, true },
 		Nodes:           func() []shard.NodeID { return []shard.NodeID{1} },
-		ConfirmVouched:  func(_ shard.Voucher, done func(error)) { done(w.vouchedErr) },
+		NewestVouched:   func(_ shard.Voucher, done func(shard.Revision, error)) { done(w.revision, w.vouchedErr) },
 		BeforeEnd:       func() {},
 		Policy:          func() (*auth.View, bool) { return authOff, true },
 		Standby:         func() bool { return false },
@@ -138,6 +139,10 @@ func (w *world) DoWith(c shard.Command, _ router.Options, done func(shard.Result
 		}
 		w.searches++
 		w.findLeased(c.Leases, reply)
+	case shard.KindGet:
+		w.gets = append(w.gets, c.Revision)
+		res, err := w.get(c.Key)
+		w.After(time.Millisecond, func() { done(res, errors.Join(err, c.Check())) })
 	case shard.KindBatch:
 		res, err := w.deleteLeased(c.Then), w.deleteErr
 		w.After(time.Millisecond+time.Duration(len(c.Then))*w.keyDelay, func() { done(res, err) })
@@ -147,6 +152,18 @@ func (w *world) DoWith(c shard.Command, _ router.Options, done func(shard.Result
 		}
 	}
 	return func() {}
+}
+
+func (w *world) get(key []byte) (res shard.Result, err error) {
+	if !w.answering.Contains(key) {
+		return res, shard.ErrUnavailable
+	}
+	for _, k := range w.keys {
+		if bytes.Equal(k.Key, key) {
+			res.Found, res.Lease = true, k.Lease
+		}
+	}
+	return res, nil
 }
 
 func (w *world) findLeased(q *shard.LeaseRequest, reply func(shard.LeaseResult, error)) {

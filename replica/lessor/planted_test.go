@@ -11,6 +11,9 @@ import (
 
 func TestPlantedBugs(t *testing.T) {
 	plantedtest.AllFail(t, []plantedtest.Case{
+		{Bug: planted.CandidatesRemembered, Test: TestLeaseIsSearchedUnlessAllPutsNameTheirKeys},
+		{Bug: planted.CandidateReadEarly, Test: TestOnlyTheCandidatesOfASmallLeaseAreRead},
+		{Bug: planted.GrantCoverForgotten, Test: TestKeepAliveRightAfterAGrantWritesNothing},
 		{Bug: planted.ForeignRevoke, Test: TestWhoMayUseALease},
 		{Bug: planted.LeaseEndsInRestore, Test: TestNoLeaseEndsInARestore},
 		{Bug: planted.LeaseKeysUnchecked, Test: TestEveryListedKeyNeedsRead},

@@ -33,7 +33,7 @@ type record struct {
 	clock   time.Duration // the lease clock at the grant, or at the last keep-alive before a checkpoint
 	op      shard.OpID    // of the grant
 	owner   string        // the user who granted it; "": none
-	renewed bool          // a keep-alive may have been answered after clock
+	renewed bool          // a keep-alive may have been answered after clock and grantCover
 	ending  bool
 	// checkpointed tells the next leader that the lease was kept alive, which decides its class in the overdueQueue.
 	checkpointed bool

@@ -4,7 +4,7 @@ package lessor
 // Listing the keys, or all leases, needs the right to read all of them. A request names its user in
 // shard.LeaseRequest.User, for which the node that admitted it vouches. A request without a user has root's rights.
 //
-// The lessor does not know the keys, so it may have to search for them (check.go). While a search is slow, or a shard
+// The lessor may have to search for the keys (check.go). While a search is slow, or a shard
 // does not answer it, a session must not end for that reason. So the presumed holder, which is the user who granted the
 // lease or anybody if that is not known, may then renew and attach, unless a search has found a key against that user.
 //

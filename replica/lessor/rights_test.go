@@ -296,7 +296,7 @@ func TestOneQuestionChecksTheUserAndNamesTheKey(t *testing.T) {
 	w.expectRenewal(t, "alice", nil, 1)
 }
 
-func TestVoucherConfirmsOnlyTheQuestionsOfPuts(t *testing.T) {
+func TestVoucherConfirmsNoGrantOrRevoke(t *testing.T) {
 	for _, c := range []struct {
 		kind             shard.Kind
 		vouchedErr, want error
@@ -304,11 +304,17 @@ func TestVoucherConfirmsOnlyTheQuestionsOfPuts(t *testing.T) {
 		{shard.KindMayAttach, nil, nil},
 		{shard.KindDeadLeases, nil, nil},
 		{shard.KindDeadLeases, errNotLeader, errNotLeader},
-		{shard.KindKeepAlive, nil, errPending},
+		{shard.KindKeepAlive, nil, nil},
+		{shard.KindKeepAlive, errNotLeader, errNotLeader},
+		{shard.KindTimeToLive, nil, nil},
+		{shard.KindTimeToLive, errNotLeader, errNotLeader},
+		{shard.KindLeaseKeys, errNotLeader, errNotLeader},
+		{shard.KindGrant, nil, errPending},
+		{shard.KindRevoke, nil, errPending},
 	} {
 		w, got := newTenantWorld(t).withLease("alice"), errPending
 		w.confirmDelay, w.vouchedErr = time.Second, c.vouchedErr
-		command := shard.Command{Kind: c.kind, Leases: &shard.LeaseRequest{IDs: []shard.LeaseID{1}}}
+		command := shard.Command{Kind: c.kind, Leases: &shard.LeaseRequest{ID: 1, IDs: []shard.LeaseID{1}}}
 		voucher := shard.Voucher{Node: 2, Epoch: 7}
 		err := w.Serve(w.number, command, voucher, func(_ shard.LeaseResult, e error) { got = e })
 		if w.Advance(time.Millisecond); err != nil || got != c.want {

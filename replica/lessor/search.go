@@ -20,6 +20,8 @@ type page struct {
 	spans  []shard.Span      // of the shards that have answered, in order; they may overlap
 	keys   []shard.LeasedKey // in order
 	next   shard.LeasedKey   // where the next page begins; its Lease is 0 after the last
+
+	ofCandidates bool // only the shards of some keys were asked, so it says nothing of the others' health
 }
 
 // firstGap returns the first key that no shard has answered for, or the end of the keyspace.
@@ -107,9 +109,9 @@ const (
 	slowPause        = 100 * time.Millisecond // before slow shards are asked again
 )
 
-// search finds a page of the keys of leases, whose IDs are in order. The page is closed up to the newest revision of a
-// moment in this term, after the call. In a later term an ID may have been granted anew.
-func (t *term) search(request shard.LeaseRequest, done func(*page)) {
+// atNewest passes a request to find or search, closed up to the newest revision of a moment in this term, after the
+// call. In a later term an ID may have been granted anew.
+func (t *term) atNewest(find func(shard.LeaseRequest, func(*page)), request shard.LeaseRequest, done func(*page)) {
 	t.meta.Execute(t.number, &shard.Command{Kind: shard.KindAllocate}, func(res shard.Result, err error) {
 		t.submit(func() {
 			if err != nil {
@@ -117,10 +119,15 @@ func (t *term) search(request shard.LeaseRequest, done func(*page)) {
 				return
 			}
 			request.Closed = res.Revision
-			s := &search{page: page{closed: res.Revision}, t: t, request: request, done: done, began: t.cfg.Env.Now()}
-			s.ask()
+			find(request, done)
 		})
 	})
+}
+
+// search finds a page of the keys of leases, whose IDs are in order. The page is closed up to request.Closed.
+func (t *term) search(request shard.LeaseRequest, done func(*page)) {
+	s := &search{page: page{closed: request.Closed}, t: t, request: request, done: done, began: t.cfg.Env.Now()}
+	s.ask()
 }
 
 func (s *search) ask() {

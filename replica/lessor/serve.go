@@ -65,6 +65,9 @@ func (t *term) grant(q *request) {
 		if rights, _ := t.rights(q); rights != nil && !rights.IsRoot() && !sharedlease.IsID(id) {
 			l.verdicts.add(verdict{rights, findingAllowed})
 		}
+		if q.ID == 0 && !l.isShared() {
+			t.beginCandidates(l)
+		}
 		t.save(l, stateGranting)
 		t.stats.granted.Add(1)
 		q.changed = true
@@ -145,7 +148,7 @@ func (t *term) keepAlive(q *request) {
 			refusal = cmp.Or(refusal, err)
 		case l.state != stateAlive:
 			saving = l
-		case !l.renewed:
+		case !l.renewed && !t.isCoveredByGrant(l, now):
 			t.save(l, stateRenewing)
 			saving = l
 		default:
@@ -270,12 +273,13 @@ func (t *term) listKeys(q *request) {
 	})
 }
 
-// readKeys passes a complete page of one lease's keys to done, or fails the request.
+// readKeys passes a complete page of one lease's keys to done, or fails the request. No put that was acknowledged
+// before the request is above the revision of its confirmation.
 func (t *term) readKeys(q *request, from shard.LeasedKey, done func(*page)) {
 	if !t.beginPage(q) {
 		return
 	}
-	t.search(shard.LeaseRequest{IDs: []shard.LeaseID{from.Lease}, From: from}, func(p *page) {
+	t.find(shard.LeaseRequest{IDs: []shard.LeaseID{from.Lease}, From: from, Closed: q.newest}, func(p *page) {
 		if t.pages--; !p.complete() {
 			t.fail(q, shard.ErrUnavailable)
 			return

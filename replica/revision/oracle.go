@@ -113,11 +113,11 @@ func (o *Oracle) Newest(done func(newest shard.Revision, err error)) {
 	o.add(call{kind: shard.KindAllocate, inAnyRole: true, done: answered})
 }
 
-// ConfirmVouched calls done with nil if this oracle had no successor at some moment since a request with a voucher was
-// sent.
-func (o *Oracle) ConfirmVouched(v shard.Voucher, done func(error)) {
+// NewestVouched is Newest for a request with a voucher. It succeeds if this oracle had no successor at some moment
+// since the request was sent.
+func (o *Oracle) NewestVouched(v shard.Voucher, done func(newest shard.Revision, err error)) {
 	o.add(call{kind: shard.KindAllocate, inAnyRole: true, need: rollcall.Need{Arrival: rollcall.Vouched(v)},
-		done: func(_ shard.Revisions, err error) { done(err) }})
+		done: func(r shard.Revisions, err error) { done(r.Newest, err) }})
 }
 
 // allocate serves the request of a node's Client for n consecutive revisions, at most shard.AllocateMax. If n is 0,

@@ -57,6 +57,9 @@ const (
 	ClosureDuringWrites         Bug = "closure-writes: made in spite of writes on their way"
 	LeaseAtStart                Bug = "lease-at-start: checked before the allocation"
 	LeaseEndNotNoted            Bug = "lease-end: not told to the oracle"
+	CandidatesRemembered        Bug = "lease-candidates: a node remembers the lease"
+	CandidateReadEarly          Bug = "lease-candidates: read before their puts have ended"
+	GrantCoverForgotten         Bug = "lease-cover: a new leader assumes no keep-alive"
 	EarlierLeaseEndsForgotten   Bug = "lease-end: those of earlier terms forgotten"
 	ForeignRevoke               Bug = "foreign-revoke: the keys are not checked"
 	LeaseKeysUnchecked          Bug = "lease-keys: listed without the right to read them"
@@ -434,6 +437,7 @@ func Bugs() []Bug {
 		RetryScreened, FailureAtLastRevision,
 		RevisionOfReadBelieved, ClosureBeforeItsEntries, ClosureAboveParts, ClosureForKeysOfParts, ClosureDuringWrites,
 		OwnWritesForgotten, StartOfOwnWritesIgnored, StaleOnLaggingReplica,
+		CandidatesRemembered, CandidateReadEarly, GrantCoverForgotten,
 		LeaseAtStart, LeaseEndNotNoted, EarlierLeaseEndsForgotten, ForeignRevoke, LeaseKeysUnchecked, BlindDelete, ClosedWithoutConfirming, ClosedDuringAllocation, ClosedDuringWrites, ClosedInSpiteOfParts, ClosedAfterSplit,
 		SettledWithoutLease, SettledWithUnappliedEntries, SettledInSpiteOfWrites, SettledInSpiteOfParts, TransactionTakenAsExclusive, BundleKeepsStalled,
 		FallbackSkipsEvents, FrameOvertakesHeld,
