@@ -9,8 +9,9 @@
 //	rpc.GracefulStop()
 //	s.Wait()
 //
-// The package is a layer on the node's own client, and stores nothing. Only the choice of a read's revision also uses the
-// node's replicas (kv_revision.go). So any node serves any key. etcd's clients never repeat a
+// The package is a layer on the node's own client, and stores nothing. Only the choice of a read's revision, counts and
+// the start of a watch also use the node's replicas (kv_revision.go, kv_count.go, watch_start.go).
+// So any node serves any key. etcd's clients never repeat a
 // write. The node's client does so for them, and the write takes effect once.
 //
 // # A call

@@ -83,7 +83,7 @@ func (s *kvService) isLargeCount(keys keySpan) bool {
 	return s.largeSpans.hashes.Contains(s.largeSpans.hash(keys)) || s.spansShards(keys, largeCountShards)
 }
 
-// count returns how many keys of a span have a value.
+// count returns how many keys of a span have a value. The node's replicas count what they can without a request.
 func (v *kvView) count(ctx context.Context, keys keySpan, large bool) (int64, error) {
 	if keys.kind == noKeys {
 		return 0, nil
@@ -100,8 +100,13 @@ func (v *kvView) count(ctx context.Context, keys keySpan, large bool) (int64, er
 		return 0, err
 	}
 	defer done()
-	start, end := keys.bounds()
-	return v.s.client.Count(ctx, start, end, v.at)
+	local, rest := v.s.cfg.Closer.Count(keys.full(), v.at)
+	if bytes.Compare(rest.Start, rest.End) >= 0 {
+		return int64(local), nil
+	}
+	start, end := spanOfFull(rest.Start, rest.End).bounds()
+	others, err := v.s.client.Count(ctx, start, end, v.at)
+	return int64(local) + others, err
 }
 
 // spansShards reports whether a span, which is not empty, is known to lie in more than n shards.
@@ -122,6 +127,24 @@ func (v *kvView) countRest(ctx context.Context, start []byte, rows int64, rest k
 	}
 	if err == nil && keys > 0 {
 		v.s.counts.Add(id, listRest{rest.start, keys})
+	}
+	return keys, err
+}
+
+// mayCountBesidePage reports whether a scan is nearly sure to need a count by other nodes, because it has more shards
+// than rows. A transaction plans its reads by itself.
+func (v *kvView) mayCountBesidePage(o kvScan) bool {
+	return v.ahead == nil && v.at != 0 && o.keys.kind == manyKeys && o.limit > 0 && o.limit <= modestLimit &&
+		!v.s.local(o.keys).Complete && v.s.spansShards(o.keys, int(o.limit))
+}
+
+// countBesidePage counts all keys of a scan while its first page is read ahead. The caller calls endPrefetch.
+func (v *kvView) countBesidePage(ctx context.Context, o kvScan) (int64, error) {
+	v.expect(firstPageRead, o)
+	v.ahead.window = startWindow(ctx, v.s, v.ahead.expected, windowBytesMax)
+	keys, err := v.count(ctx, o.keys, false)
+	if err == nil && !o.reverse {
+		v.s.counts.Add(listID{v.at, string(o.keys.end)}, listRest{bytes.Clone(o.keys.start), keys})
 	}
 	return keys, err
 }

@@ -64,3 +64,57 @@ func TestOnlyRepeatedLargeCountsArePaced(t *testing.T) {
 		expect("k00", "k01", true, false)
 	}
 }
+
+// waitingPacer lets a count go on when something else has happened.
+type waitingPacer struct{ wait func() }
+
+func (p waitingPacer) Reserve(context.Context, time.Time) (func(), error) {
+	p.wait()
+	return func() {}, nil
+}
+
+// The node has no replicas.
+func TestFirstKeyAndCountOfManyShardsAreAskedAtOnce(t *testing.T) {
+	const shards = 2 * largeCountShards
+	cluster := routertest.NewCluster(1, 1, 1)
+	for i := range shards {
+		key := shard.UserKey(fmt.Appendf(nil, "k%02d", i))
+		cluster.Apply(&shard.Command{Kind: shard.KindPut, Key: key})
+		cluster.Split(key)
+	}
+	cluster.Publish()
+	options := client.Options{Endpoints: []string{cluster.AddressOf(1)}, Dialer: &routertest.Direct{Cluster: cluster}}
+	c, err := client.Open(t.Context(), options)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = c.Close() })
+	s := newKVService(New(nodeConfigIn(t, cluster, c)))
+	at, err := c.Revision(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	v, r := &kvView{s: s, at: at}, &pb.RangeRequest{Key: []byte("k00"), RangeEnd: []byte("l"), Limit: 1}
+	var first string
+	s.pacers[admission.LargeCounts] = waitingPacer{func() {
+		if first != "" || v.ahead == nil {
+			t.Fatal("the count has waited for the page")
+		}
+		if page := v.ahead.window.await(v.ahead.expected[0]); len(page.rows) != 1 {
+			t.Errorf("the page beside the count: %+v", page)
+		}
+	}}
+	count, more, err := v.readInKeyOrder(t.Context(), r, func(rows []client.KeyValue, _ bool) error {
+		first = string(rows[0].Key)
+		return nil
+	})
+	if err != nil || first != "k00" || count != shards || !more {
+		t.Errorf("%q of %d keys, more %t: %v", first, count, more, err)
+	}
+	s.pacers[admission.LargeCounts] = waitingPacer{func() { t.Error("the next page counts all shards again") }}
+	r.Key, r.Revision = []byte("k00\x00"), int64(at)
+	count, more, err = v.readInKeyOrder(t.Context(), r, func([]client.KeyValue, bool) error { return nil })
+	if err != nil || count != shards-1 || !more {
+		t.Errorf("the next page: %d keys, more %t: %v", count, more, err)
+	}
+}

@@ -86,12 +86,23 @@ func (v *kvView) readInKeyOrder(ctx context.Context, r *pb.RangeRequest, visit p
 		count, err = v.countOnly(ctx, o.keys)
 		return count, false, err
 	}
+	var all int64
+	countsFirst := r.Revision <= 0 && v.mayCountBesidePage(o)
+	if countsFirst {
+		defer v.endPrefetch(ctx)
+		if all, err = v.countBesidePage(ctx, o); err != nil {
+			return 0, false, err
+		}
+	}
 	rest, err := v.scan(ctx, o, func(rows []client.KeyValue, last bool) error {
 		count += int64(len(rows))
 		return visit(rows, last)
 	})
 	if err != nil || rest.kind == noKeys {
 		return count, false, err
+	}
+	if countsFirst {
+		return all, all > count, nil
 	}
 	if all, ok := v.readExpected(ctx, unpacedCountRead, kvScan{keys: o.keys}); ok {
 		return all.count, all.count > count, all.err

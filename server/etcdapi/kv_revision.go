@@ -105,20 +105,29 @@ func (s *Server) noteCompacted(revision client.Revision) {
 	s.cfg.Compactions.AddCompaction(revision)
 }
 
-// newestRevisions returns the cluster's revisions for a read of the latest state. That needs no compacted revision, so
-// the node can ask the oracle directly. If that does not succeed soon, the client's retries and timeout apply.
+// newestRevisions returns the cluster's revisions for a read of the latest state, which needs no compacted revision.
 func (s *kvService) newestRevisions(ctx context.Context, keys keySpan) (client.Revisions, error) {
-	if keys.kind != noKeys && !s.standby.isPossible() { // the hint may be late, and then the oracle refuses
+	if keys.kind != noKeys {
 		began := calls.Now()
-		brief, cancel := context.WithTimeout(ctx, majorityWait+s.cfg.RoundTrip.Times(3))
-		newest, err := s.cfg.NewestRevision(brief)
-		cancel()
+		newest, ok := s.askOracle(ctx)
 		rpc.RecordOf(ctx).Waited(calls.Revision, began)
-		if err == nil && !s.standby.isPossible() {
+		if ok {
 			return client.Revisions{Newest: newest}, nil
 		}
 	}
 	return s.askRevisions(ctx)
+}
+
+// askOracle asks for the newest revision directly, which usually needs no roll call. If that does not succeed soon, the
+// caller asks through the client, whose retries and timeout apply.
+func (s *Server) askOracle(ctx context.Context) (newest client.Revision, ok bool) {
+	if s.standby.isPossible() { // the hint may be late, and then the oracle refuses
+		return 0, false
+	}
+	brief, cancel := context.WithTimeout(ctx, majorityWait+s.cfg.RoundTrip.Times(3))
+	defer cancel()
+	newest, err := s.cfg.NewestRevision(brief)
+	return newest, err == nil && !s.standby.isPossible()
 }
 
 // leaderAsksForRevision reports whether a get saves a round trip if its leader asks for the newest revision. It does

@@ -7,10 +7,12 @@ package etcdapi
 // rights the lessor checks.
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
 	"slices"
+	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -103,14 +105,23 @@ func (s leaseService) LeaseRevoke(ctx context.Context, q *pb.LeaseRevokeRequest)
 // LeaseTimeToLive implements pb.LeaseServer.
 func (s leaseService) LeaseTimeToLive(ctx context.Context, q *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResponse, error) {
 	id := existingLease(q.ID)
-	found, header, err := s.askLessor(ctx, shard.KindTimeToLive, shard.LeaseRequest{ID: id})
-	res := &pb.LeaseTimeToLiveResponse{Header: header, ID: q.ID, TTL: -1}
-	if err == nil && q.Keys {
-		res.Keys, err = rpc.CollectAnswer(ctx, func() ([][]byte, error) { return s.keysOf(ctx, id) })
+	var found []client.Lease
+	var err, keysErr error
+	res := &pb.LeaseTimeToLiveResponse{ID: q.ID, TTL: -1}
+	ask := func() { found, res.Header, err = s.askLessor(ctx, shard.KindTimeToLive, shard.LeaseRequest{ID: id}) }
+	var keys [][]byte
+	if q.Keys { // both questions at once
+		var asking sync.WaitGroup
+		asking.Go(ask)
+		keys, keysErr = rpc.CollectAnswer(ctx, func() ([][]byte, error) { return s.keysOf(ctx, id) })
+		asking.Wait()
+	} else {
+		ask()
 	}
+	err = cmp.Or(err, keysErr)
 	switch {
 	case err == nil:
-		res.TTL, res.GrantedTTL = seconds(found[0].Remaining), seconds(found[0].TTL)
+		res.TTL, res.GrantedTTL, res.Keys = seconds(found[0].Remaining), seconds(found[0].TTL), keys
 	case !errors.Is(err, client.ErrLeaseNotFound):
 		return nil, leaseRefusal(ctx, pb.Lease_LeaseTimeToLive_FullMethodName, q, err)
 	}

@@ -196,11 +196,31 @@ func (s *watchStream) refresh() bool {
 	return true
 }
 
+// refreshFor is refresh for the watches that some requests create. One from now meets no compaction, unless it is set
+// back (releaseAnswers).
+func (s *watchStream) refreshFor(requests []*pb.WatchRequest) bool {
+	creates := func(q *pb.WatchRequest) bool { return q.GetCreateRequest() != nil }
+	namesStart := func(q *pb.WatchRequest) bool { return q.GetCreateRequest().GetStartRevision() != 0 }
+	switch {
+	case !slices.ContainsFunc(requests, creates):
+		return true
+	case slices.ContainsFunc(requests, namesStart):
+		return s.refresh()
+	}
+	newest, ok := s.askOracle(s.ctx)
+	if !ok {
+		return s.refresh()
+	}
+	compacted := max(s.known.Compacted, s.cfg.Compactions.Compacted())
+	s.known = client.Revisions{Newest: newest, Compacted: min(compacted, newest)}
+	return true
+}
+
 // serveRequests serves all requests that wait. Those that create watches share one question for the revisions.
 func (s *watchStream) serveRequests() {
 	requests, bytes := s.requests.Take()
 	defer s.memory.Release(bytes)
-	if slices.ContainsFunc(requests, func(q *pb.WatchRequest) bool { return q.GetCreateRequest() != nil }) && !s.refresh() || !s.refreshRequested(requests) {
+	if !s.refreshFor(requests) || !s.refreshRequested(requests) {
 		return
 	}
 	for _, q := range requests {

@@ -5,7 +5,8 @@ package etcdapi
 // Invariant: progress at R is sent only to watches that were sent every event up to R, and none above. Otherwise a resumed
 // watch would miss or repeat events. None of them starts above R.
 //
-// A progress request delays no event. The stream asks for the newest revision beside its work, and then begins a round:
+// A progress request delays no event. The stream asks for the newest revision beside its work (closeAhead), and
+// then begins a round:
 //
 //	1  choose a target that is not below that revision and that no watch has passed; ask each watch for progress up to it
 //	2  send events as they come
@@ -56,12 +57,31 @@ func (s *watchStream) askNewest(purposes newestPurposes) {
 	}
 	q.inFlight, q.next = q.next, 0
 	go func() {
-		if newest, err := s.client.Revision(s.ctx); err != nil {
-			s.fail(err)
-		} else {
-			q.answer <- newest
+		newest, ok := s.askOracle(s.ctx)
+		var err error
+		if !ok {
+			newest, err = s.client.Revision(s.ctx)
 		}
+		if err != nil {
+			s.fail(err)
+			return
+		}
+		q.answer <- newest
 	}()
+	if q.inFlight&forRequest != 0 {
+		s.closeAhead()
+	}
+}
+
+// closeAhead asks the watches for the newest revision that the node knows, while the oracle is asked. That is mostly
+// its answer, and the round then has nothing to wait for. No progress is sent before that answer.
+func (s *watchStream) closeAhead() {
+	known := s.cfg.Closer.Newest()
+	for _, w := range s.watches { //order-free: watches are independent
+		if w.closed < known {
+			w.RequestProgressTo(known)
+		}
+	}
 }
 
 func (s *watchStream) newestAnswered(newest client.Revision) {

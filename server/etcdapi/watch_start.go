@@ -9,6 +9,9 @@ package etcdapi
 // chooses an earlier revision, the watch is set back to it, and "created" names that one: a client that resumes there
 // misses nothing. etcd does the same on a member that lags.
 //
+// The router is not asked if the node's own replicas are closed up to the start, or get there within a round trip. All
+// writes up to it are then committed, so every linearizable read sees them.
+//
 // The members of a group share a barrier if no revision was allocated between their starts. A watch with a start
 // revision, which is all that Kubernetes opens, needs none.
 
@@ -51,7 +54,7 @@ type startConfig struct {
 	span      shard.Span
 	revisions client.Revisions
 	open      watchOpener
-	await     func(router.WatchStartOptions, func(client.Revision, error)) (cancel func(error)) // AwaitWatchStart
+	await     func(router.WatchStartOptions, func(client.Revision, error)) // Server.awaitWatchStart
 }
 
 // barrier returns the barrier of a new member that watches from now.
@@ -132,9 +135,34 @@ type heldStart struct {
 
 // holdStart holds the answers from the "created" of a new member on.
 func (s *watchStream) holdStart(m *groupMember, keys keySpan) {
-	barrier := m.barrier(startConfig{span: keys.full(), revisions: s.known,
-		open: openerOf(s.client), await: s.client.Router().AwaitWatchStart})
+	span := keys.full()
+	if s.isClosedHere(span, s.known.Newest) {
+		return
+	}
+	barrier := m.barrier(startConfig{span: span, revisions: s.known, open: openerOf(s.client), await: s.awaitWatchStart})
 	s.held.starts = append(s.held.starts, heldStart{startBarrier: barrier, member: m})
+}
+
+// awaitWatchStart is router.Router.AwaitWatchStart, but tries the node's replicas first.
+func (s *Server) awaitWatchStart(o router.WatchStartOptions, done func(after client.Revision, err error)) {
+	newest := o.Revisions.Newest
+	if !s.cfg.Closer.Local(o.Span).Complete {
+		s.client.Router().AwaitWatchStart(o, done)
+		return
+	}
+	s.cfg.Closer.Close(o.Span, newest, func() {
+		if s.isClosedHere(o.Span, newest) {
+			done(newest, nil)
+			return
+		}
+		s.client.Router().AwaitWatchStart(o, done)
+	})
+}
+
+// isClosedHere reports whether the node's replicas have all writes of a span up to a revision.
+func (s *Server) isClosedHere(span shard.Span, revision client.Revision) bool {
+	local := s.cfg.Closer.Local(span)
+	return local.Complete && local.Closed >= revision
 }
 
 // noteCreated completes the last start, if it is that of w.
@@ -144,12 +172,14 @@ func (h *heldAnswers) noteCreated(w *watch, created *pb.WatchResponse) {
 	}
 }
 
-// adoptStart is called when the barrier has opened.
-func (h heldStart) adoptStart() {
-	if h.after < h.watch.closed {
-		h.member.rewind(h.after)
-		h.watch.closed, h.created.Header.Revision = h.after, int64(h.after)
+// adoptStart is called when the barrier has opened. It reports whether it has set the watch back.
+func (h heldStart) adoptStart() (rewound bool) {
+	if h.after >= h.watch.closed {
+		return false
 	}
+	h.member.rewind(h.after)
+	h.watch.closed, h.created.Header.Revision = h.after, int64(h.after)
+	return true
 }
 
 // answer sends the response to a request, unless answers are held.
@@ -175,6 +205,7 @@ func (s *watchStream) begin(w *watch) {
 func (s *watchStream) releaseAnswers() {
 	held := s.held
 	s.held = heldAnswers{}
+	var rewound []*watch
 	for len(held.starts) > 0 {
 		select {
 		case <-s.ctx.Done():
@@ -182,9 +213,17 @@ func (s *watchStream) releaseAnswers() {
 		case <-s.deliveries.Ready():
 			s.serveDeliveries()
 		case <-held.starts[0].opened:
-			held.starts[0].adoptStart()
+			if isRewound := held.starts[0].adoptStart(); isRewound {
+				rewound = append(rewound, held.starts[0].watch)
+			}
 			held.starts = held.starts[1:]
 		}
+	}
+	if len(rewound) > 0 && !s.refresh() { // these may meet a compaction of which the node has not heard
+		return
+	}
+	for _, w := range rewound {
+		w.compacted = s.known.Compacted
 	}
 	for _, res := range held.responses {
 		s.sendMessage(res)

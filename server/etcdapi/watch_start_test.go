@@ -41,15 +41,14 @@ func (x *startTest) barrier() *startBarrier {
 	return b
 }
 
-func (x *startTest) await(o router.WatchStartOptions, done func(client.Revision, error)) func(error) {
+func (x *startTest) await(o router.WatchStartOptions, done func(client.Revision, error)) {
 	if o.IdleMeter != nil {
 		if err := o.IdleMeter(x.watcherBytes); err != nil {
 			done(o.Revisions.Newest, err)
-			return nil
+			return
 		}
 	}
 	x.asked = append(x.asked, done)
-	return nil
 }
 
 func TestMembersShareABarrier(t *testing.T) {

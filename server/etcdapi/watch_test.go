@@ -279,3 +279,22 @@ func TestIdleWatchesAreNotCountedAsEvents(t *testing.T) {
 		t.Errorf("there is no room for a delivery and a buffer of %d bytes: %v", opened.BufferBytes, err)
 	}
 }
+
+func TestProgressRequestAsksShardsAndOracleAtOnce(t *testing.T) {
+	x := newStreamTest(t)
+	oracle := make(chan client.Revision)
+	x.cfg.NewestRevision = func(context.Context) (client.Revision, error) { return <-oracle, nil }
+	known := x.cfg.Closer.Newest()
+	x.known.Newest = known
+	w := x.watch(&pb.WatchCreateRequest{StartRevision: 1})
+	if x.askNewest(forRequest); w.wanted != known {
+		t.Fatalf("before the oracle's answer the watch is asked for %d", w.wanted)
+	}
+	w.deliver(known)
+	x.expect("")
+	oracle <- known + 5 // the node lags
+	x.newestAnswered(<-x.newest.answer)
+	x.expect("")
+	w.deliver(w.wanted)
+	x.expect(fmt.Sprintf("-1[]@%d", known+5))
+}
