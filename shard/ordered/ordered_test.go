@@ -15,7 +15,8 @@ func key(n int) []byte { return fmt.Appendf(nil, "%05d", n) }
 func TestMapAgreesWithABuiltInOne(t *testing.T) {
 	const keys = 10 * chunkEntriesMax
 	random, want := rand.New(rand.NewPCG(1, 2)), map[int]bool{}
-	var m Map[int]
+	var m, clone Map[int]
+	var cloned []int
 	for _, adds := range []bool{true, true, false, false, true} {
 		for i, n := range random.Perm(keys) {
 			if _, found := m.Get(key(n)); found != want[n] || m.Len() != len(want) {
@@ -35,6 +36,19 @@ func TestMapAgreesWithABuiltInOne(t *testing.T) {
 			if got := slices.Collect(m.Range(key(n), key(n+300))); !slices.Equal(got, within) {
 				t.Fatalf("from %d on: %v, want %v", n, got, within)
 			}
+			first, hasFirst := m.First(key(n), key(n+300))
+			last, hasLast := m.Last(key(n), key(n+300))
+			if some := len(within) > 0; hasFirst != some || hasLast != some ||
+				(some && (first != within[0] || last != within[len(within)-1])) {
+				t.Fatalf("the ends of %v are %d and %d", within, first, last)
+			}
+			if got := slices.Collect(clone.Range(nil, nil)); !slices.Equal(got, cloned) {
+				t.Fatalf("a clone has changed from %v to %v", cloned, got)
+			}
+			if last, found := clone.Last(nil, nil); found != (cloned != nil) || (found && last != slices.Max(cloned)) {
+				t.Fatalf("the last of %v is %d", cloned, last)
+			}
+			clone, cloned = m.Clone(), slices.Sorted(maps.Keys(want))
 		}
 	}
 }
@@ -50,7 +64,11 @@ func TestSpansAgreeWithABitmap(t *testing.T) {
 		if got := s.Overlaps(shard.KeyRange(span)); got != slices.Contains(has[start:end], true) {
 			t.Fatalf("[%d, %d) overlaps: %v", start, end, got)
 		}
-		gaps := s.Gaps(span)
+		gaps, trimmed := s.Gaps(span), s.Trim(span)
+		if n := len(gaps); (string(trimmed.Start) < string(trimmed.End)) != (n > 0) ||
+			(n > 0 && !(slices.Equal(trimmed.Start, gaps[0].Start) && slices.Equal(trimmed.End, gaps[n-1].End))) {
+			t.Fatalf("[%d, %d) has the gaps %v, and is trimmed to %v", start, end, gaps, trimmed)
+		}
 		for n := start; n < end; n++ {
 			inGap := slices.ContainsFunc(gaps, func(gap shard.Span) bool { return gap.Contains(key(n)) })
 			if inGap == has[n] || s.Overlaps(shard.KeyRange{Start: key(n)}) != has[n] {

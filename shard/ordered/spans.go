@@ -15,6 +15,9 @@ type Spans struct {
 // IsEmpty reports whether no span was added.
 func (s *Spans) IsEmpty() bool { return s.byEnd.Len() == 0 }
 
+// Clone returns a copy in constant time; see Map.Clone.
+func (s *Spans) Clone() Spans { return Spans{s.byEnd.Clone()} }
+
 // All returns the fewest spans that form the union, in order.
 func (s *Spans) All() iter.Seq[shard.Span] { return s.byEnd.Range(nil, nil) }
 
@@ -42,6 +45,27 @@ func (s *Spans) Overlaps(r shard.KeyRange) bool {
 		}
 	}
 	return false
+}
+
+// Find returns the element of All that contains a key.
+func (s *Spans) Find(key []byte) (span shard.Span, found bool) {
+	for span := range s.byEnd.Range(key, nil) {
+		if !bytes.Equal(span.End, key) {
+			return span, span.Contains(key)
+		}
+	}
+	return span, false
+}
+
+// Trim returns a span without the keys at either end that the union has. The result may be empty or inverted.
+func (s *Spans) Trim(span shard.Span) shard.Span {
+	if first, found := s.Find(span.Start); found {
+		span.Start = first.End
+	}
+	if last, found := s.byEnd.First(span.End, nil); found {
+		span.End = shard.MinKey(span.End, last.Start)
+	}
+	return span
 }
 
 // Gaps returns the keys of a span that the union lacks, in order.
