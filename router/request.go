@@ -34,6 +34,7 @@ type Request struct {
 	onlyRoute    bool           // the request ends when it has a route; see Locate
 	onlyNode     shard.NodeID   // see Options.Node
 	user         string         // see shard.Request.User
+	traceParent  string         // see shard.Request.TraceParent
 	size         int            // bytes that count against Config.QueueBytesMax; 0: not counted
 	cost         int            // in the window (window.go); 0: it is exempt
 	deadline     timer          // set if the caller named a timeout

@@ -108,6 +108,7 @@ type Router struct {
 		addresses map[shard.NodeID]string
 		cluster   shard.ClusterID
 		active    clusterversion.Version // the highest that a node has named
+		askedAt   time.Duration          // see RequestVersion
 		failures  map[string]string      // last error of each address, see EndpointAnswers
 		meta      *Route                 // of the meta shard; nil: not known
 	}
@@ -203,6 +204,25 @@ func (r *Router) IsActive(v clusterversion.Version) bool {
 	return v <= r.shared.active
 }
 
+// versionInterval is the least time between two rounds of discovery that RequestVersion begins.
+const versionInterval = time.Minute
+
+// RequestVersion is IsActive for a caller that would use a version as soon as it is active. While it is not, the router
+// asks the nodes again, at most once a minute.
+func (r *Router) RequestVersion(v clusterversion.Version) (active bool) {
+	r.shared.Lock()
+	active = v <= r.shared.active
+	due := !active && r.clock() >= r.shared.askedAt+versionInterval
+	if due {
+		r.shared.askedAt = r.clock()
+	}
+	r.shared.Unlock()
+	if due {
+		r.post(r.refresh)
+	}
+	return active
+}
+
 // NewestRevision returns the newest revision that the router has received, or 0. No completed request has a newer one.
 func (r *Router) NewestRevision() shard.Revision { return shard.Revision(r.newest.Load()) }
 
@@ -259,6 +279,8 @@ type Options struct {
 	OnBehalfOf policyseq.Context
 	// User is shard.Request.User. Only a node sets it, from cluster version 16 on.
 	User string
+	// TraceParent is shard.Request.TraceParent. It is dropped if it is too long, and before cluster version 16.
+	TraceParent string
 }
 
 // Operation identifies one write forever. However many clients send it, it takes effect once.
@@ -341,6 +363,9 @@ func (r *Router) prepare(q *Request, cmd *shard.Command, options *Options) {
 	}
 	q.router, q.kind, q.mayWrite = r, cmd.Kind, cmd.MayWrite()
 	q.check.caller, q.user = r.callerOf(q, options), options.User
+	if n := len(options.TraceParent); n > 0 && n <= shard.TraceParentBytesMax && r.RequestVersion(clusterversion.V16) {
+		q.traceParent = options.TraceParent
+	}
 	q.cost = r.heldCost(cmd)
 	q.deadline.owner, q.backoff.owner = q, q
 	if timeout := cmp.Or(options.Timeout, r.cfg.Timeout); timeout > 0 {

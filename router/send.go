@@ -106,7 +106,8 @@ func (conn *connection) packLocked(buf []byte) []byte {
 		buf, controls = conn.packControlsLocked(shard.BeginRequests(buf))
 	}
 	for q := n.queued.head; q != nil && conn.windowOpenLocked(); q = n.queued.head {
-		if count+controls > 0 && len(buf)-start+len(q.command)+len(q.user)+frameOverhead > frameBytes {
+		size := len(q.command) + len(q.user) + len(q.traceParent) + frameOverhead
+		if count+controls > 0 && len(buf)-start+size > frameBytes {
 			break
 		}
 		if count+controls == 0 {
@@ -126,7 +127,7 @@ func (conn *connection) packLocked(buf []byte) []byte {
 			conn.subscriptions++
 		}
 		attempt := shard.Request{ID: q.id, Target: q.target, Command: q.command, PolicySequence: q.check.sequence,
-			User: q.user}
+			User: q.user, TraceParent: q.traceParent}
 		if kind := shard.Kind(q.command[0]); kind.IsWrite() || kind.IsVouchedForLessor() {
 			attempt.VoucherNode, attempt.VoucherEpoch = voucher.Node, voucher.Epoch
 		}

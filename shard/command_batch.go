@@ -52,6 +52,11 @@ type BatchOp struct {
 	Limit    uint64 // rows; 0: all of the range
 	Reverse  bool   // from End down to Key
 	KeysOnly bool   // rows without values
+
+	// SkipsWritten makes a KindDeleteRange or a KindDeleteAll leave out the single keys that its list has written. So a
+	// list can replace the keys of a range without one delete for each gap between its puts. No write of a single key
+	// follows such an operation.
+	SkipsWritten bool
 }
 
 // IsWrite reports whether the operation can change a key.
@@ -98,6 +103,7 @@ const (
 const (
 	opOffset       = 66 // the Offset follows, and then the operation
 	opAddWithLease = 67 // KindAdd, followed by its Lease
+	opSkipsWritten = 68 // an operation with SkipsWritten follows
 )
 
 func appendBatch(b []byte, c *Command) []byte {
@@ -129,6 +135,9 @@ func appendBatch(b []byte, c *Command) []byte {
 func appendBatchOp(b []byte, o *BatchOp) []byte {
 	if o.hasOffset() {
 		b = codec.AppendUvarints(append(b, byte(opOffset)), uint64(o.Offset))
+	}
+	if o.SkipsWritten {
+		b = append(b, opSkipsWritten)
 	}
 	kind := o.Kind
 	if o.isAddWithLease() {
@@ -203,6 +212,9 @@ func (r *reader) batchOps(n uint64) []BatchOp {
 		o := &ops[i]
 		if o.Kind = Kind(r.Byte()); o.Kind == opOffset {
 			o.Offset, o.Kind = r.offset(), Kind(r.Byte())
+		}
+		if o.Kind == opSkipsWritten {
+			o.SkipsWritten, o.Kind = true, Kind(r.Byte())
 		}
 		o.Key = r.Bytes()
 		switch o.Kind {
@@ -339,6 +351,9 @@ func (o *BatchOp) check() error {
 	if err := checkLeaseOf(o.Kind, o.Lease); err != nil {
 		return err
 	}
+	if o.SkipsWritten && o.Kind != KindDeleteRange && (o.Kind != KindDeleteAll || o.Lease != 0) {
+		return InputBatch.Invalidf("skips written keys in an operation that does not delete a whole range")
+	}
 	switch o.Kind {
 	case KindPut, KindAdd, KindDelete, KindDeleteLeased, KindDeleteIfPresent, KindGet:
 		if o.End != nil {
@@ -381,9 +396,15 @@ func checkRange(start, end []byte) error {
 // deleted twice is deleted.
 func checkWrites(ops []BatchOp) error {
 	writes := make([]KeyRange, 0, len(ops))
+	skipped := false
 	for i := range ops {
-		if ops[i].IsWrite() {
-			writes = append(writes, ops[i].keys())
+		switch o := &ops[i]; {
+		case o.SkipsWritten:
+			skipped = true
+		case skipped && o.IsWrite() && o.End == nil:
+			return InputBatch.Invalidf("writes a key after a delete that skips the written keys")
+		case o.IsWrite():
+			writes = append(writes, o.keys())
 		}
 	}
 	slices.SortFunc(writes, compareStarts)

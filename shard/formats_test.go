@@ -469,3 +469,40 @@ func TestFormatOfReadsAtAChosenRevision(t *testing.T) {
 	s.Bytes("a stale scan", AppendCommand(nil, &Command{Kind: KindScan, Start: key, End: []byte{3}, AnyReplica: true, Stale: true}))
 	s.Check()
 }
+
+func TestFormatOfTraceParents(t *testing.T) {
+	s := goldentest.NewSamples(t, "v16_trace_parent", *update)
+	want := Request{ID: 1, Target: Target{Shard: 2, EpochVersion: 3, Replica: 4, Term: 5},
+		TraceParent: "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01",
+		Command:     AppendCommand(nil, &Command{Kind: KindGet, Key: []byte("\x02a")})}
+	var got Request
+	err := DecodeRequests(s.Bytes("get", AppendRequest(BeginRequests(nil), &want)), func(q Request) { got = q })
+	if err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("decoded %+v, %v", got, err)
+	}
+	if Kind(tracePrefix).Name() != "" {
+		t.Error("a kind of command has the number of the prefix")
+	}
+	s.Check()
+}
+
+func TestFormatOfDeletesThatSkipWrittenKeys(t *testing.T) {
+	s := goldentest.NewSamples(t, "v16_skips_written", *update)
+	put := BatchOp{Kind: KindPut, Key: []byte("\x02b")}
+	for _, kind := range []Kind{KindDeleteRange, KindDeleteAll} {
+		rest := BatchOp{Kind: kind, Key: []byte("\x02a"), End: []byte("\x02c"), SkipsWritten: true}
+		c := Command{Kind: KindBatch, Then: []BatchOp{put, rest}}
+		var got Command
+		err := DecodeCommand(s.Bytes(kind.Name(), AppendCommand(nil, &c)), &got)
+		if err != nil || !sameCommand(&got, &c) || got.ClusterVersion() != clusterversion.V16 || got.Check() != nil {
+			t.Errorf("decoded %+v of version %d: %v, %v", got, got.ClusterVersion(), err, got.Check())
+		}
+		skippingPut := BatchOp{Kind: KindPut, Key: put.Key, SkipsWritten: true}
+		for _, c.Then = range [][]BatchOp{{rest, put}, {put, put, rest}, {skippingPut}} {
+			if err := c.Check(); RefusedInput(err) != InputBatch {
+				t.Errorf("%+v: %v", c.Then, err)
+			}
+		}
+	}
+	s.Check()
+}

@@ -77,7 +77,16 @@ type Request struct {
 	// User is for whom a node has passed on a write with leases, from cluster version 16 on. The leader checks whether
 	// that user may attach keys to them. It is empty in other requests.
 	User string
+	// TraceParent names the span of a client's call, as the header of W3C Trace Context does. It is empty before cluster
+	// version 16, and has at most TraceParentBytesMax bytes.
+	TraceParent string
 }
+
+// TraceParentBytesMax leaves room for later versions of the header. Version 0 has 55 bytes.
+const TraceParentBytesMax = 128
+
+// tracePrefix and a header are the last prefix of a request that has a TraceParent. No Kind has this number.
+const tracePrefix byte = 252
 
 // userPrefix and a name follow the other prefixes of a request that has a User. No Kind has this number.
 const userPrefix byte = 253
@@ -143,7 +152,7 @@ func BeginRequests(b []byte) []byte { return append(b, frameRequests) }
 // AppendRequest adds q to a frame of requests.
 func AppendRequest(b []byte, q *Request) []byte {
 	b = codec.AppendUvarints(b, q.ID, uint64(q.Target.Shard), q.Target.EpochVersion, uint64(q.Target.Replica), q.Target.Term)
-	if q.PolicySequence == 0 && q.VoucherEpoch == 0 && q.User == "" {
+	if q.PolicySequence == 0 && q.VoucherEpoch == 0 && q.User == "" && q.TraceParent == "" {
 		return codec.AppendBytes(b, q.Command)
 	}
 	prefix := make([]byte, 0, 2+3*binary.MaxVarintLen64)
@@ -155,6 +164,9 @@ func AppendRequest(b []byte, q *Request) []byte {
 	}
 	if q.User != "" {
 		prefix = codec.AppendBytes(append(prefix, userPrefix), q.User)
+	}
+	if q.TraceParent != "" {
+		prefix = codec.AppendBytes(append(prefix, tracePrefix), q.TraceParent)
 	}
 	b = codec.AppendUvarints(b, uint64(len(prefix)+len(q.Command)))
 	return append(append(b, prefix...), q.Command...)
@@ -191,6 +203,14 @@ func (q *Request) cutUser() {
 	}
 }
 
+// cutTraceParent is cutPolicySequence for the trace context.
+func (q *Request) cutTraceParent() {
+	r := codec.NewReader(q.Command[1:])
+	if header := r.Bytes(); r.Err() == nil && len(header) > 0 && len(header) <= TraceParentBytesMax {
+		q.TraceParent, q.Command = string(header), r.Rest()
+	}
+}
+
 // DecodeRequests calls each with every request of a frame, in order. It stops with an error at
 // the first malformed one. Requests alias b.
 func DecodeRequests(b []byte, each func(Request)) error {
@@ -210,6 +230,9 @@ func DecodeRequests(b []byte, each func(Request)) error {
 		}
 		if len(q.Command) > 0 && q.Command[0] == userPrefix {
 			q.cutUser()
+		}
+		if len(q.Command) > 0 && q.Command[0] == tracePrefix {
+			q.cutTraceParent()
 		}
 		each(q)
 	}

@@ -51,7 +51,7 @@ func (l *sweepListing) add(key []byte) {
 	l.bytesLeft -= len(key)
 }
 
-// listValues lists the keys that have a value. It fetches none.
+// listValues lists the keys that have a value from before the sweep's revision. It fetches none.
 func (l *sweepListing) listValues(span shard.Span) (next []byte, err error) {
 	w, err := l.view.newWalk(span, shard.MaxRevision, false)
 	if err != nil {
@@ -72,11 +72,28 @@ func (l *sweepListing) listValues(span shard.Span) (next []byte, err error) {
 		if err != nil {
 			return nil, err
 		}
-		if !tombstone {
+		if tombstone {
+			continue
+		}
+		own, err := l.isOwnWrite(key, rev)
+		if err != nil {
+			return nil, err
+		}
+		if !own {
 			l.add(key)
 		}
 	}
 	return nil, it.Error()
+}
+
+// isOwnWrite reports whether the sweep's transaction has written the value at the iterator's position, which then stays
+// (shard.BatchOp.SkipsWritten). Its marker has the same revision, but stands for an older value.
+func (l *sweepListing) isOwnWrite(key []byte, rev shard.Revision) (bool, error) {
+	if rev != l.sweep.SweepRevision() {
+		return false, nil
+	}
+	o, err := l.view.outline(key, rev)
+	return !o.marker, err
 }
 
 // listLeased lists the keys of the sweep's lease. It checks each entry of the lease index against the data.

@@ -10,7 +10,7 @@ import (
 
 // batchList carries out a list of a batch on the state at a revision, without changing that. Each
 // operation sees what those before it have written. No key is written twice: Command.Check refuses
-// such lists, except that deleted ranges may overlap.
+// such lists, except for deleted ranges, which pass over the keys that the list has written.
 type batchList struct {
 	m  *Machine
 	at shard.Revision

@@ -313,7 +313,7 @@ func (c *Cluster) runOperation(o *shard.BatchOp, revision shard.Revision) (res s
 	for _, key := range keys {
 		v, ok := read(key)
 		switch {
-		case !ok:
+		case !ok, o.SkipsWritten && v.revision == ownRevision:
 		case o.Kind == shard.KindDeleteAll:
 			writes = append(writes, write{key: key, tombstone: true})
 		case o.Kind == shard.KindDeleteRange:

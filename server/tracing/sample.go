@@ -33,6 +33,15 @@ func (e *Exporter) Sample(ctx context.Context) (p Parent, sampled bool) {
 	return p, rand.IntN(million) < e.samplingRate
 }
 
+// Samples reports whether a client's header asks for a span, and e makes any. e may be nil.
+func (e *Exporter) Samples(header string) bool {
+	if e == nil || header == "" {
+		return false
+	}
+	_, sampled, ok := parseParent(header)
+	return sampled && ok
+}
+
 func newID() uint64 { return max(rand.Uint64(), 1) }
 
 // parseParent reads VERSION-TRACE-SPAN-FLAGS. Versions after 0 may have more fields.

@@ -2,7 +2,8 @@ package calls
 
 // A get of Kiloraft's own client costs a node only a few microseconds, because many share a frame. A record for each
 // would add a tenth or more. So of the small requests in a frame one of each kind is drawn, and stands for the others.
-// The calls and request bytes of a method are exact. The rest is an estimate unless requests come one at a time.
+// The calls and request bytes of a method are exact. The rest is an estimate unless requests come one at a time. A
+// request whose client has sampled it for a trace always has a record of its own.
 
 import (
 	"context"
@@ -11,10 +12,12 @@ import (
 	"slices"
 
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/access/auth"
 	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/server/tracing"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -68,10 +71,10 @@ func (s *NativeStream) Execute(frame []byte, execute func(shard.Request, Reply),
 }
 
 func (s *NativeStream) executePending(execute func(shard.Request, Reply), reply Reply) {
-	samples := drawSamples(s.pending)
+	samples := s.drawSamples()
 	for _, q := range s.pending {
 		drawn := &sample{calls: 1, bytes: len(q.Command)}
-		if i := smallKindOf(&q); i >= 0 {
+		if i := s.smallKindOf(&q); i >= 0 {
 			drawn = &samples[i]
 		}
 		if drawn.position == 0 {
@@ -85,17 +88,17 @@ func (s *NativeStream) executePending(execute func(shard.Request, Reply), reply 
 	s.pending = s.pending[:0]
 }
 
-// smallKindOf returns an index of smallKinds, or -1.
-func smallKindOf(q *shard.Request) int {
-	if len(q.Command) == 0 {
+// smallKindOf returns an index of smallKinds, or -1 if the request needs a record of its own.
+func (s *NativeStream) smallKindOf(q *shard.Request) int {
+	if len(q.Command) == 0 || s.watches.recorder.cfg.Spans.Samples(q.TraceParent) {
 		return -1
 	}
 	return slices.Index(smallKinds[:], shard.Kind(q.Command[0]))
 }
 
-func drawSamples(requests []shard.Request) (samples [len(smallKinds)]sample) {
-	for _, q := range requests {
-		if i := smallKindOf(&q); i >= 0 {
+func (s *NativeStream) drawSamples() (samples [len(smallKinds)]sample) {
+	for _, q := range s.pending {
+		if i := s.smallKindOf(&q); i >= 0 {
 			samples[i].calls++
 			samples[i].bytes += len(q.Command)
 		}
@@ -129,10 +132,14 @@ func (s *NativeStream) record(q *shard.Request, drawn *sample, reply Reply) Repl
 	r.Begin(s.watches.recorder, method, Unary)
 	r.Identified(s.watches.caller)
 	r.Received(request)
+	ctx := context.Background()
+	if q.TraceParent != "" && s.watches.recorder.cfg.Spans != nil {
+		ctx = metadata.NewIncomingContext(ctx, metadata.Pairs(tracing.Header, q.TraceParent))
+	}
 	return func(p shard.Response) {
 		r.addResponse(Response{Bytes: p.Result.Bytes(), CompareFailed: compares && p.Err == nil && !p.Result.Found})
 		reply(p)
-		r.End(context.Background(), codeOf(p.Err))
+		r.End(ctx, codeOf(p.Err))
 	}
 }
 
