@@ -49,3 +49,32 @@ func TestHistory(t *testing.T) {
 		}
 	}
 }
+
+func TestAPageOfHistoryTakesOneReadAndOneWatch(t *testing.T) {
+	c, stop := exampleClient()
+	defer stop()
+	const versions, limit = 2500, 1000
+	ctx, key := t.Context(), []byte("k")
+	var puts []client.BatchOp
+	for i := range versions {
+		puts = append(puts, client.PutOp(key, fmt.Append(nil, i+1)))
+		puts[i].NextRevision = true
+	}
+	must(c.Batch(ctx, client.BatchRequest{Then: puts}))
+	left := uint64(versions)
+	for o := (client.HistoryOptions{Limit: limit}); left > 0; {
+		before := c.Router().Stats().Attempts
+		page := must(c.History(ctx, key, o))
+		requests := c.Router().Stats().Attempts - before
+		if requests > 2 || len(page.Versions) != min(limit, int(left)) {
+			t.Fatalf("%d of %d versions in %d requests", len(page.Versions), left, requests)
+		}
+		for _, v := range page.Versions {
+			if v.Version != left || string(v.Value) != fmt.Sprint(left) || string(v.Key) != "k" {
+				t.Fatalf("version %d is %+v", left, v)
+			}
+			left--
+		}
+		o.Revision = page.Next
+	}
+}

@@ -142,10 +142,11 @@ func (c *Client) lastDetached(ctx context.Context, id LeaseID, after, upTo Revis
 	}
 	last = after
 	o := WatchOptions{From: after + 1, Previous: true, BufferBytes: searchBufferBytes, Fragments: true}
-	err = c.withoutPrefix().replay(ctx, o, upTo, func(e *Event) {
-		if e.Revision <= upTo && e.Previous != nil && e.Previous.Lease == id {
+	err = c.withoutPrefix().replay(ctx, o, upTo, func(e *Event) bool {
+		if e.Previous != nil && e.Previous.Lease == id {
 			last = e.Revision
 		}
+		return true
 	})
 	return last, err
 }

@@ -3,4 +3,7 @@
 //
 // A read at the revision before a put finds the put before it, unless a delete lies between. Deletes come from a watch
 // of the past that leaves the puts out. So only the values of the listed versions are sent, and one more.
+//
+// That takes a request for each version, which suits the console's short pages. The client uses ReplayPage, whose watch
+// has the puts, too.
 package keyhistory

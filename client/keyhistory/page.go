@@ -14,6 +14,8 @@ type Version[P any] struct {
 	Deleted  bool
 	Put      P
 	Bytes    int // that Put holds
+	// Number counts the puts since the key was created at the revision Created. Only ReplayPage needs them.
+	Number, Created uint64
 }
 
 // Source reads one key. P is what it tells of a put.
