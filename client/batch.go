@@ -107,7 +107,8 @@ type BatchOp struct {
 	Reverse  bool // from End down to Key
 	KeysOnly bool // rows without values
 
-	ttl time.Duration // of a put or an add in a Tx, whose commit gets the lease
+	ttl          time.Duration // of a put or an add in a Tx, whose commit gets the lease
+	skipsWritten bool          // see shard.BatchOp
 }
 
 // PutOp writes a value.
@@ -343,7 +344,7 @@ func (b *BatchRequest) command(keys *namespace) (*shard.Command, error) {
 			if i > 0 && o.NextRevision {
 				offset++
 			}
-			op.Delta, op.Offset = o.Delta, offset
+			op.Delta, op.Offset, op.SkipsWritten = o.Delta, offset, o.skipsWritten
 			if o.Kind == shard.KindScan || o.Kind == shard.KindDeleteRange || o.Kind == shard.KindDeleteAll {
 				if o.Limit < 0 {
 					return nil, &shard.InvalidError{Field: "limit", Reason: "of a scan in a batch is negative"}

@@ -164,7 +164,7 @@ func (l *listReader) run(ops []BatchOp) (results []OpResult, err error) {
 		default:
 			write := *o
 			write.Lease = cmp.Or(o.Lease, l.lease)
-			l.tx.writes.Set(o.Key, write)
+			l.tx.writes.set(write)
 			res.Revision, l.wrote = l.revision(), true
 		}
 		if err != nil {
@@ -205,12 +205,13 @@ func (l *listReader) add(o *BatchOp, res *OpResult) error {
 		lease = cmp.Or(o.Lease, l.lease)
 	}
 	res.KeyMeta = old.AfterPut(res.Revision, lease)
-	l.tx.writes.Set(o.Key, BatchOp{Kind: shard.KindPut, Key: o.Key, Value: res.Value, Lease: lease})
+	l.tx.writes.set(BatchOp{Kind: shard.KindPut, Key: o.Key, Value: res.Value, Lease: lease})
 	return nil
 }
 
 func (l *listReader) scan(o *BatchOp, res *OpResult) error {
-	options := ScanOptions{Start: o.Key, End: o.End, Reverse: o.Reverse, KeysOnly: o.KeysOnly}
+	options := ScanOptions{Start: o.Key, End: o.End, Reverse: o.Reverse, KeysOnly: o.KeysOnly,
+		PageRows: defaultPageRows} // all rows are read
 	if o.Limit > 0 {
 		options.Limit = o.Limit + 1
 	}
@@ -241,7 +242,7 @@ func (l *listReader) complete(kv KeyValue) (KeyValue, error) {
 		return kv, err
 	}
 	kv.Revision = l.revision()
-	put, _ := l.tx.writes.Get(kv.Key)
+	put, _ := l.tx.writes.get(kv.Key)
 	kv.KeyMeta = old.AfterPut(kv.Revision, put.Lease)
 	return kv, nil
 }

@@ -148,6 +148,9 @@ func (c *Client) result(q *router.Request) (shard.Result, error) {
 func (c *Client) prepare(ctx context.Context, x *call, cmd *shard.Command, o router.Options) error {
 	o.OnBehalfOf = ctx
 	o.User = attachingUser(ctx, cmd)
+	if c.traceParent != nil {
+		o.TraceParent = c.traceParent(ctx)
+	}
 	return c.router.Prepare(&x.request, cmd, &o, x)
 }
 

@@ -62,6 +62,12 @@ type Options struct {
 	// Watch is reported when the watch has begun, and Watcher.Next is not reported. The duration of Session.Lock
 	// includes the wait for earlier holders.
 	OnCall func(ctx context.Context, call CallInfo)
+
+	// TraceParent, if not nil, returns the span of a call's context as the header traceparent of W3C Trace Context, or
+	// "" if there is none. A node with tracing makes a child span for each request of a sampled call. Watches, and
+	// requests that calls share, have no parent. The function is called for each request, so it must be quick and safe
+	// for concurrent use. Nothing is sent before cluster version 16.
+	TraceParent func(ctx context.Context) string
 }
 
 const defaultDialTimeout = 5 * time.Second
@@ -80,8 +86,9 @@ type Client struct {
 
 // shared is what a client has in common with those that are derived from it.
 type shared struct {
-	timeout time.Duration // of Options
-	router  *router.Router
+	timeout     time.Duration                // of Options
+	traceParent func(context.Context) string // of Options
+	router      *router.Router
 	// env and dialer are closed by Close; nil in a client of FromRouter.
 	env    *prod.Env
 	dialer router.Dialer
@@ -119,7 +126,7 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 		Logger: o.Logger, CacheShards: o.CacheShards, MaxRetries: o.MaxRetries, Timeout: o.Timeout,
 		DeniedIsFinal: true}))
 	c.env, c.dialer, c.timeout = environment, o.Dialer, o.Timeout
-	c.owner, c.onCall = true, o.OnCall
+	c.owner, c.onCall, c.traceParent = true, o.OnCall, o.TraceParent
 	if err := c.waitOpened(ctx, o.DialTimeout); err != nil {
 		_ = c.Close()
 		return nil, err

@@ -119,7 +119,7 @@ func (c *contender) await(next *Tx, x *conflict, waitMax time.Duration) {
 func (c *contender) bequeath(tx *Tx, revision Revision) {
 	fullKey := c.keys.Start
 	key := tx.c.keys.userKey(fullKey)
-	w, _ := tx.writes.Get(key)
+	w, _ := tx.writes.get(key)
 	read := tx.reads[string(key)]
 	if tx.handovers == handoversMax || !read.conflicts || !read.cached {
 		return

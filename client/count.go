@@ -28,7 +28,7 @@ func (c *Client) Count(ctx context.Context, start, end []byte, at Revision) (_ i
 func (s *scan) countSegments(ctx context.Context) error {
 	defer s.cancelPages()
 	for {
-		if err := s.requestPages(); err != nil || len(s.segments) == 0 {
+		if err := s.requestPages(ctx); err != nil || len(s.segments) == 0 {
 			return err
 		}
 		p := s.segments[0]

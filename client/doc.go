@@ -70,7 +70,8 @@
 //
 // # Metrics and traces
 //
-// Options.OnCall gets the context, name, duration, attempts and error of each call.
+// Options.OnCall gets the context, name, duration, attempts and error of each call. Options.TraceParent passes a call's
+// span on to the nodes.
 //
 // # Certificates
 //

@@ -53,6 +53,9 @@ var (
 	// ErrConflict: another write has changed what a transaction had read. The Key of the OpError is such a key; until the
 	// cluster is finalized at version 15 it may be missing. Nothing was written. Begin the transaction again.
 	ErrConflict = errors.New("transaction conflict: the key has changed since it was read; retry the transaction")
+	// ErrGuardFailed: a condition of Tx.Guard does not hold, for example because its lock is lost. Nothing was written.
+	// The Key of the OpError is that of the condition; with several guards it may be missing.
+	ErrGuardFailed = errors.New("a guard of the transaction does not hold")
 	// ErrTxEnded: a Tx was used after its Commit or Rollback, or after its function had returned. The operation had no effect.
 	ErrTxEnded = errors.New("the transaction has ended")
 )

@@ -239,8 +239,8 @@ func queueError(op, name string, err error) error {
 // systems, and let them refuse one that is below the largest that they have seen.
 func (l *Lock) Revision() Revision { return l.revision }
 
-// Guard returns a condition for a Batch. It holds only as long as nobody else can have acquired the lock. It
-// names the lock's key in a batch of any client of the cluster, whatever its namespace.
+// Guard returns a condition for a Batch or for Tx.Guard. It holds only as long as nobody else can have acquired the
+// lock. It names the lock's key for any client of the cluster, whatever its namespace.
 func (l *Lock) Guard() Compare {
 	return Compare{Key: bytes.Clone(l.key), If: IfRevision(l.revision), keys: l.session.c.keys}
 }

@@ -34,7 +34,7 @@ func WithRetries(n int) CallOption {
 }
 
 // WithOperation makes a write the given operation, which takes effect once, however often and by
-// whatever program it is repeated. Put, Delete, CompareAndSwap and Batch take it.
+// whatever program it is repeated. Put, Delete, CompareAndSwap, Batch and Begin take it.
 //
 // It is for a program that may end before it knows the outcome. Before the first call it stores
 // the operation, and what it is about to write, where they survive; later it repeats the call

@@ -18,7 +18,7 @@ type ScanOptions struct {
 	Limit      int    // rows; 0: all
 	Reverse    bool   // from End down to Start
 	KeysOnly   bool   // rows without values
-	PageRows   int    // rows of one request; 0: 1,000; at most 10,000
+	PageRows   int    // rows of one request, at most 10,000; 0: 1,000, but see Scan
 	PageBytes  int    // of keys and values at which ScanPage ends its page; 0: 4 MiB, which is also the most
 
 	// Revision to read at, see AtRevision; 0: the latest when the scan begins.
@@ -43,12 +43,18 @@ const defaultPageRows = 1000
 // revision, which includes every write that was acknowledged before the scan began, unless it is Stale.
 // An error ends the scan; one that takes longer than the retention, or is overtaken by Compact, ends with
 // ErrCompacted. Rows belong to the caller. Pages are prefetched, from several shards at the same time.
+//
+// A loop that ends early fetches little: the first page has at most 128 rows and 64 KiB, or one row, and later ones
+// grow to 2,000 rows and 4 MiB. With PageRows, or a Limit of up to 1,000, the first page has its full size.
 func (c *Client) Scan(ctx context.Context, o ScanOptions) iter.Seq2[KeyValue, error] {
 	return func(yield func(KeyValue, error) bool) {
 		c, report := c.observe(ctx, "Scan")
 		s, err := c.newScan(&o)
 		defer report.end(&err)
 		if err == nil {
+			if o.PageRows <= 0 && s.rowsLeft > s.pageRows {
+				s.startsSmall, s.pageRows = true, grownPageRows
+			}
 			err = s.run(ctx, func(rows []shard.Row) bool {
 				for i := range rows {
 					if !yield(c.keys.keyValue(&rows[i]), nil) {
@@ -106,6 +112,9 @@ type scan struct {
 	o        *ScanOptions
 	revision Revision // of all rows; 0: not known yet
 	pageRows int      // of one request
+
+	startsSmall           bool // the caller may leave at any row
+	takenRows, takenBytes int  // that were handed to the caller
 
 	countOnly bool  // pages have no rows
 	count     int64 // keys that they have counted

@@ -26,7 +26,17 @@ import (
 //
 // So a small limit over full shards requests one page. Over empty shards every answer lets four
 // requests follow, and the number of pages under way grows as fast.
+//
+// A caller that gives no small limit may still leave after one row, as a cursor's Seek does. So such a scan is growing
+// at first: it prefetches nothing, and a page has up to pageGrowth times what the caller has read. With rows of 10 KiB,
+// the pages have 64 KiB, 480 KiB, and 4 MiB from then on.
 const (
+	firstPageRows  = 128
+	firstPageBytes = 64 << 10
+	pageGrowth     = 8
+	// grownPageRows is above defaultPageRows, so that a long scan makes up for the requests of its small pages.
+	grownPageRows = 2 * defaultPageRows
+
 	// prefetchPages is how many full pages may be under way, or wait to be read.
 	prefetchPages = 4
 	prefetchBytes = prefetchPages * shard.PageBytesMax
@@ -40,7 +50,7 @@ const (
 type segment struct {
 	span  shard.Span // what was not read yet
 	found int        // rows so far
-	rows  int        // that the page may have
+	rows  int        // that a page of full size may have
 	// The same in bytes of keys and values.
 	foundBytes, bytes int
 	page              *call // nil while there is none
@@ -65,6 +75,20 @@ func (s *scan) run(ctx context.Context, yield func([]shard.Row) bool) error {
 	return s.readSegments(ctx, yield)
 }
 
+func (s *scan) isGrowing() bool {
+	return s.startsSmall && pageGrowth*s.takenRows < s.pageRows && pageGrowth*s.takenBytes < shard.PageBytesMax
+}
+
+// pageCommand returns the request for the next page of a span, which has at most bytesMax.
+func (s *scan) pageCommand(span shard.Span, bytesMax int) shard.Command {
+	rows, size := min(s.rowsLeft, s.pageRows), min(s.bytesLeft, shard.PageBytesMax, bytesMax)
+	if s.isGrowing() {
+		rows = min(rows, max(firstPageRows, pageGrowth*s.takenRows))
+		size = min(size, max(firstPageBytes, pageGrowth*s.takenBytes))
+	}
+	return s.command(span, rows, size)
+}
+
 func (s *scan) reportRevision() {
 	if s.o.At != nil {
 		*s.o.At = s.revision
@@ -77,8 +101,8 @@ func (s *scan) readLatest(ctx context.Context, yield func([]shard.Row) bool) (mo
 	if !isEmpty(s.unread) {
 		// If the caller wants to know the revision, that of a shard would do only for the keys of the
 		// shard: it may be below writes to others that were acknowledged before.
-		onePage := s.rowsLeft <= s.pageRows && s.o.At == nil
-		cmd := s.command(s.unread, min(s.rowsLeft, s.pageRows), min(s.bytesLeft, shard.PageBytesMax))
+		onePage := s.rowsLeft <= s.pageRows && s.o.At == nil && !s.startsSmall
+		cmd := s.pageCommand(s.unread, shard.PageBytesMax)
 		res, err := s.c.do(ctx, newCall(), &cmd, &router.Options{OneShard: !onePage})
 		if err == nil {
 			err = checkPage(&res, s.unread, s.o.Reverse)
@@ -101,7 +125,7 @@ func (s *scan) readLatest(ctx context.Context, yield func([]shard.Row) bool) (mo
 // readChosen is readLatest for a stale scan, or the first read of a transaction. The replica of the first page chooses
 // the revision.
 func (s *scan) readChosen(ctx context.Context, yield func([]shard.Row) bool) (more bool, err error) {
-	cmd := s.command(s.unread, min(s.rowsLeft, s.pageRows), min(s.bytesLeft, shard.PageBytesMax))
+	cmd := s.pageCommand(s.unread, shard.PageBytesMax)
 	if s.o.ofTx {
 		cmd.AtNewest = true
 	} else {
@@ -131,7 +155,7 @@ func (s *scan) takeFirst(res *shard.Result, yield func([]shard.Row) bool) bool {
 func (s *scan) readSegments(ctx context.Context, yield func([]shard.Row) bool) error {
 	defer s.cancelPages()
 	for {
-		if err := s.requestPages(); err != nil {
+		if err := s.requestPages(ctx); err != nil {
 			return err
 		}
 		if len(s.segments) == 0 {
@@ -145,6 +169,7 @@ func (s *scan) readSegments(ctx context.Context, yield func([]shard.Row) bool) e
 		if err != nil {
 			return err
 		}
+		prefetches := !s.isGrowing()
 		more := s.take(&res, p.span)
 		s.advance(&p.span, res.Resume)
 		s.countEmpty(p, &res)
@@ -154,8 +179,8 @@ func (s *scan) readSegments(ctx context.Context, yield func([]shard.Row) bool) e
 			// The last segment may lie in several shards: cut it anew.
 			s.unsent, s.segments, s.boundaries = p.span, nil, nil
 		}
-		if more { // requested before the caller has handled this page
-			if err := s.requestPages(); err != nil {
+		if more && prefetches { // requested before the caller has handled this page
+			if err := s.requestPages(ctx); err != nil {
 				return err
 			}
 		}
@@ -173,7 +198,9 @@ func (s *scan) take(res *shard.Result, span shard.Span) (more bool) {
 	for ; n < len(res.Rows) && s.rowsLeft > 0 && s.bytesLeft > 0; n++ {
 		size := len(res.Rows[n].Key) + len(res.Rows[n].Value)
 		s.rowsLeft, s.bytesLeft, largest = s.rowsLeft-1, s.bytesLeft-size, max(largest, size)
+		s.takenBytes += size
 	}
+	s.takenRows += n
 	if s.bytesLeft < largest { // a shard ends its page before the row that does not fit, which is worth no request
 		s.bytesLeft = 0
 	}
@@ -217,7 +244,9 @@ func (s *scan) segmentsWanted() int {
 		return segmentsMax
 	}
 	pages := prefetchPages
-	if s.rowsLeft < prefetchPages*s.pageRows {
+	if s.isGrowing() {
+		pages = 1
+	} else if s.rowsLeft < prefetchPages*s.pageRows {
 		pages = (s.rowsLeft + s.pageRows - 1) / s.pageRows
 	}
 	wanted := pages + 3*s.emptyShards
@@ -231,7 +260,7 @@ func (s *scan) segmentsWanted() int {
 
 // requestPages requests a page of each segment that has none, after it has cut as many segments as are
 // wanted.
-func (s *scan) requestPages() error {
+func (s *scan) requestPages(ctx context.Context) error {
 	n := s.segmentsWanted()
 	for len(s.segments) < n && !isEmpty(s.unsent) {
 		s.segments = append(s.segments, &segment{span: s.cutSegment(n)})
@@ -245,8 +274,8 @@ func (s *scan) requestPages() error {
 		}
 		p.page, p.rows = newCall(), min(s.pageRows, s.rowsLeft)
 		p.bytes = min(shard.PageBytesMax, s.bytesLeft)
-		cmd := s.command(p.span, p.rows, min(p.bytes, prefetchBytes/n))
-		err = s.c.router.Prepare(&p.page.request, &cmd, &router.Options{PreferLeader: s.o.ofTx && !s.o.Stale}, p.page)
+		cmd := s.pageCommand(p.span, prefetchBytes/n)
+		err = s.c.prepare(ctx, p.page, &cmd, router.Options{PreferLeader: s.o.ofTx && !s.o.Stale})
 		added, requests = append(added, p), append(requests, &p.page.request)
 	}
 	if err == nil && len(requests) > 0 {

@@ -21,6 +21,9 @@ import (
 //
 // An error that f returns is returned as it is. After an error, or a panic of f, nothing is written. The
 // exception is ErrUndetermined from the commit itself: it may have taken effect, and f is not called again.
+//
+// If ctx ends after conflicts, the error says so, and the Key of its OpError is that of the last conflict. An error of
+// f that wraps the error of ctx is then wrapped in this one.
 func (c *Client) Transact(ctx context.Context, f func(tx *Tx) error) (Revision, error) {
 	c, report := c.observe(ctx, "Transact")
 	revision, err := c.transact(ctx, f)
@@ -32,27 +35,47 @@ func (c *Client) transact(ctx context.Context, f func(tx *Tx) error) (Revision, 
 	repeats := repetition{contenders: &c.contenders}
 	defer repeats.leave()
 	tx := &Tx{c: c, ctx: ctx, attempt: 1, managed: true}
+	var last *conflict
 	for {
 		c.report.setAttempts(tx.attempt)
 		began := time.Now()
 		revision, conflict, err := tx.run(f, func() { repeats.giveWay(tx, time.Since(began)) })
 		switch {
+		case conflict == nil && last != nil && ctx.Err() != nil && errors.Is(err, ctx.Err()):
+			return 0, last.explain(ctx, err, tx.attempt-1)
 		case conflict == nil:
 			repeats.committed(tx, revision)
 			return revision, err
 		case tx.maxAttempts > 0 && tx.attempt >= tx.maxAttempts:
-			last := fmt.Errorf("%w (%s)", conflict.cause, words.Plural(tx.attempt, "attempt"))
-			return 0, &OpError{Op: "transact", Key: conflict.key, Err: last}
+			err = fmt.Errorf("%w (%s)", conflict.cause, words.Plural(tx.attempt, "attempt"))
+			return 0, &OpError{Op: "transact", Key: conflict.key, Err: err}
 		}
 		next := &Tx{c: c, ctx: ctx, attempt: tx.attempt + 1, managed: true, maxAttempts: tx.maxAttempts,
 			age: cmp.Or(tx.age, tx.snapshot)}
 		repeats.wait(next, conflict, time.Since(began))
 		if ctx.Err() != nil {
-			gaveUp := &GaveUpError{Cause: ctx.Err(), Attempts: tx.attempt, Last: conflict.cause}
-			return 0, &OpError{Op: "transact", Key: conflict.key, Err: gaveUp}
+			return 0, conflict.explain(ctx, ctx.Err(), tx.attempt)
 		}
-		tx = next
+		tx, last = next, conflict
 	}
+}
+
+// explain returns the error of a Transact whose context has ended, after x was the last of some conflicts. err is how
+// that end was noticed.
+func (x *conflict) explain(ctx context.Context, err error, conflicts int) error {
+	cause := err
+	if failed, ok := err.(*OpError); ok { // its key is the one at which the attempt happened to be
+		cause = failed.Err
+	}
+	switch {
+	case cause == ctx.Err():
+		cause = &GaveUpError{Cause: cause, Attempts: conflicts, Last: x.cause}
+	case x.cause == ErrConflict: // its text would advise a retry, although the commit may have taken effect
+		cause = fmt.Errorf("%w, after %s", cause, words.Plural(conflicts, "conflict"))
+	default:
+		return err
+	}
+	return &OpError{Op: "transact", Key: x.key, Err: cause}
 }
 
 // SetMaxAttempts makes Transact call its function at most n times; 0: until its context ends. If the last attempt

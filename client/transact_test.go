@@ -334,6 +334,7 @@ func TestTransactionsThatFail(t *testing.T) {
 		}
 	}
 	var at client.Revision
+	long := make([]byte, 2*client.KeyBytesMax)
 	for name, x := range map[string]struct {
 		f  func(tx *client.Tx, cancel func()) error
 		is error // nil: an InvalidError
@@ -353,13 +354,16 @@ func TestTransactionsThatFail(t *testing.T) {
 				}
 			}
 		}, nil},
-		"too many reads":               {func(tx *client.Tx, _ func()) error { return get(tx, 3*shard.BatchListMax+1) }, nil},
-		"a bad key, which is ignored":  {func(tx *client.Tx, _ func()) error { _ = tx.Put(nil, nil); return nil }, nil},
-		"a bad get, which is ignored":  {func(tx *client.Tx, _ func()) error { _, _ = tx.Get(nil); return nil }, nil},
-		"a large value":                {func(tx *client.Tx, _ func()) error { return tx.Put([]byte("a"), make([]byte, shard.ValueBytesMax+1)) }, nil},
-		"a scan at a revision":         {refused(client.ScanOptions{Revision: 1}), nil},
-		"a scan that reports one":      {refused(client.ScanOptions{At: &at}), nil},
-		"an inverted range":            {refused(client.ScanOptions{Start: []byte("b"), End: []byte("a")}), nil},
+		"too many reads":              {func(tx *client.Tx, _ func()) error { return get(tx, 3*shard.BatchListMax+1) }, nil},
+		"a bad key, which is ignored": {func(tx *client.Tx, _ func()) error { _ = tx.Put(nil, nil); return nil }, nil},
+		"a bad get, which is ignored": {func(tx *client.Tx, _ func()) error { _, _ = tx.Get(long); return nil }, nil},
+		"a large value":               {func(tx *client.Tx, _ func()) error { return tx.Put([]byte("a"), make([]byte, shard.ValueBytesMax+1)) }, nil},
+		"a scan at a revision":        {refused(client.ScanOptions{Revision: 1}), nil},
+		"a scan that reports one":     {refused(client.ScanOptions{At: &at}), nil},
+		"a bound that is too long":    {refused(client.ScanOptions{Start: long}), nil},
+		"an inverted delete": {func(tx *client.Tx, _ func()) error {
+			return errorOf(tx.DeleteRange([]byte("b"), []byte("a")))
+		}, nil},
 		"a commit by hand":             {func(tx *client.Tx, _ func()) error { _, _ = tx.Commit(); return nil }, nil},
 		"a rollback by hand":           {func(tx *client.Tx, _ func()) error { tx.Rollback(); return nil }, nil},
 		"a negative limit of attempts": {func(tx *client.Tx, _ func()) error { tx.SetMaxAttempts(-1); return nil }, nil},

@@ -1,7 +1,9 @@
 package client
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"sync/atomic"
 
 	"github.com/kiloraft/kiloraft/shard/ordered"
@@ -24,6 +26,7 @@ type Tx struct {
 	age         Revision    // snapshot of the first attempt; 0: this is the first
 	maxAttempts int         // 0: no limit
 	handovers   int         // in a row that have led to its snapshot (contenders.go)
+	operation   *Operation  // of the commit; nil: the router chooses one
 	ended       atomic.Bool // only the commit uses what follows
 
 	err      error // the first one
@@ -31,12 +34,14 @@ type Tx struct {
 	snapshot Revision // of all reads; 0: the first read brings it
 
 	reads       map[string]keyRead
-	cachedBytes int             // of reads
-	scans       []*scannedRange // without those of ScanSnapshot
+	cachedBytes int        // of reads
+	ranges      readRanges // without those of ScanSnapshot
+	guards      []Compare  // each names its namespace
 
-	writes     ordered.Map[BatchOp] // puts, adds and deletes by their keys
-	valueBytes int                  // of writes
+	writes     writeBuffer
+	valueBytes int // of writes
 
+	hidden  ordered.Spans // in which no row of the snapshot is visible (tx_merge.go)
 	deleted ordered.Spans // that are deleted whole; writes within them came later
 	cleared bool          // ClearRange has added one, whose keys are not known
 	// namedDeletes are the keys of those spans. If there are more than shard.BatchListMax, some may be missing.
@@ -54,16 +59,26 @@ var (
 //
 // The snapshot is the newest revision during the first read. With AtRevision it is the given one, and the commit
 // fails if what the transaction reads has changed since then.
+//
+// WithOperation makes the commit take effect once, even if the program repeats the whole transaction after a restart.
+// The snapshot is then the operation's StartRevision, unless AtRevision is given too. So a repetition reads the same
+// state. It must make the same writes with the same guards, and then gets the same result. After ErrConflict or
+// ErrGuardFailed, begin again with a new operation. Such a transaction refuses WithTTL, needs the permission to read a
+// range that it clears, and fails with an OutcomeLostError where another one would with ErrCompacted.
 func (c *Client) Begin(ctx context.Context, opts ...CallOption) (*Tx, error) {
-	o, err := collectOptions(takesRevision, opts)
+	o, err := collectOptions(takesRevision|takesOperation, opts)
 	if err != nil {
 		return nil, &OpError{Op: "begin", Err: err}
 	}
-	return &Tx{c: c.unobserved(), observed: c, ctx: ctx, attempt: 1, snapshot: o.readRevision()}, nil
+	tx := &Tx{c: c.unobserved(), observed: c, ctx: ctx, attempt: 1, snapshot: o.readRevision(), operation: o.operation}
+	if o.operation != nil {
+		tx.snapshot = cmp.Or(tx.snapshot, o.operation.StartRevision)
+	}
+	return tx, nil
 }
 
 // Commit makes all writes of the transaction at once, and ends it. It returns their revision, or 0 if there are none,
-// in which case it makes no request.
+// in which case it makes no request, unless the transaction has a Guard.
 //
 // If another write has changed what the transaction has read, the error is ErrConflict, and the Key of its OpError is
 // such a key. Begin again then, and also after ErrCompacted. After any error nothing is written, unless it is
@@ -154,8 +169,22 @@ func (tx *Tx) check(op string, key []byte) error {
 
 // fail ends the transaction with an error, unless it has one. It returns that error.
 func (tx *Tx) fail(err error) error {
-	if tx.err == nil {
-		tx.err = err
+	if tx.err != nil {
+		return tx.err
+	}
+	tx.err = err
+	if failed, ok := errors.AsType[*OpError](err); ok && tx.hidesOutcome(err) {
+		tx.err = &OpError{Op: failed.Op, Key: failed.Key, Err: snapshotLost()}
 	}
 	return tx.err
+}
+
+// hidesOutcome reports whether err is an ErrCompacted of a transaction that may have committed, in this program or an
+// earlier one. A caller begins again after ErrCompacted, and would commit twice.
+func (tx *Tx) hidesOutcome(err error) bool {
+	return errors.Is(err, ErrCompacted) && (tx.operation != nil || errors.Is(err, ErrUndetermined))
+}
+
+func snapshotLost() error {
+	return &OutcomeLostError{Reason: "its snapshot is older than the retention"}
 }

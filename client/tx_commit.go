@@ -23,23 +23,28 @@ type conflict struct {
 // commit sends the writes of a transaction that has ended. op names the call in errors. The conflict is nil unless the
 // error is ErrConflict.
 func (tx *Tx) commit(op string) (Revision, *conflict, error) {
-	if tx.err != nil || !tx.hasWritten() {
+	if tx.err != nil {
 		return 0, nil, tx.err
 	}
-	b := BatchRequest{Compares: tx.compares(), age: tx.age, noResults: true}
+	if !tx.hasWritten() {
+		return 0, nil, tx.checkGuards(op)
+	}
+	reads := tx.compares()
+	b := BatchRequest{Compares: append(reads, tx.guards...), age: tx.age, noResults: true}
 	res, err := tx.sendWithTTLs(&b)
 	switch {
-	case errors.Is(err, ErrCompacted) && errors.Is(err, ErrUndetermined):
-		// A caller begins again after ErrCompacted, and would commit twice.
-		lost := &OutcomeLostError{Reason: "its snapshot is older than the retention"}
-		return 0, nil, &OpError{Op: op, Key: tx.keyOf(err), Err: lost}
+	case tx.hidesOutcome(err):
+		return 0, nil, &OpError{Op: op, Key: tx.keyOf(err), Err: snapshotLost()}
 	case errors.Is(err, ErrRangeTooWide) && len(tx.namedDeletes) > 0:
 		err = fmt.Errorf("%w, or delete with Tx.ClearRange, which does not read the range", err)
 		return 0, nil, &OpError{Op: op, Err: err}
 	case err != nil:
 		return 0, nil, &OpError{Op: op, Key: tx.keyOf(err), Err: err}
 	case !res.Held:
-		x := tx.conflictOf(b.Compares, &res)
+		if err := tx.checkGuards(op); err != nil {
+			return 0, nil, err
+		}
+		x := tx.conflictOf(reads, &res)
 		return 0, x, &OpError{Op: op, Key: x.key, Err: ErrConflict}
 	}
 	return res.Revision, nil, nil
@@ -50,8 +55,8 @@ func (tx *Tx) keyOf(err error) []byte {
 	if counter, ok := errors.AsType[*CounterError](err); ok {
 		return counter.Key
 	}
-	for w := range tx.writes.Range(nil, nil) {
-		return w.Key
+	if writes := tx.writes.within(nil, nil); len(writes) > 0 {
+		return writes[0].Key
 	}
 	return nil
 }
@@ -59,7 +64,7 @@ func (tx *Tx) keyOf(err error) []byte {
 // sendWithTTLs is writeWithTTL for the writes of the transaction, each of which may have a TTL of its own.
 func (tx *Tx) sendWithTTLs(b *BatchRequest) (BatchResult, error) {
 	for attempt := 1; ; attempt++ {
-		b.Then = tx.writesIn(nil, nil)
+		b.Then = tx.writes.within(nil, nil)
 		leases := map[*sharedLease]bool{}
 		for i := range b.Then {
 			if w := &b.Then[i]; w.ttl != 0 {
@@ -83,7 +88,7 @@ func (tx *Tx) sendWithTTLs(b *BatchRequest) (BatchResult, error) {
 // compares returns the conditions under which nothing that was read has changed since the snapshot.
 // Scanned ranges that touch become one. Keys within them need no condition of their own.
 func (tx *Tx) compares() (all []Compare) {
-	ranges := mergeSpans(tx.readSpans())
+	ranges := slices.Collect(tx.ranges.finish())
 	for _, r := range ranges {
 		all = append(all, Unchanged(r.Start[1:], r.End[1:], tx.snapshot))
 	}
@@ -103,22 +108,6 @@ func (tx *Tx) compares() (all []Compare) {
 	return all
 }
 
-// mergeSpans returns the union of spans, in order. It sorts them.
-func mergeSpans(spans []shard.Span) (merged []shard.Span) {
-	slices.SortFunc(spans, func(a, b shard.Span) int { return bytes.Compare(a.Start, b.Start) })
-	for _, s := range spans {
-		last := len(merged) - 1
-		switch {
-		case isEmpty(s):
-		case last < 0 || bytes.Compare(merged[last].End, s.Start) < 0:
-			merged = append(merged, s)
-		case bytes.Compare(merged[last].End, s.End) < 0:
-			merged[last].End = s.End
-		}
-	}
-	return merged
-}
-
 // conflictOf finds the compare that has failed. Below cluster version 15 the result names no key, so the first compare
 // of something that the transaction writes counts as contended.
 func (tx *Tx) conflictOf(compares []Compare, res *BatchResult) *conflict {
@@ -133,7 +122,7 @@ func (tx *Tx) conflictOf(compares []Compare, res *BatchResult) *conflict {
 		}
 		read, _ := userSpan(start, end) // the commit has checked it
 		mayHaveFailed := x.key == nil || read.Contains(shard.UserKey(x.key))
-		if mayHaveFailed && (len(tx.writesIn(start, end)) > 0 || tx.deleted.Overlaps(shard.KeyRange(read))) {
+		if mayHaveFailed && (len(tx.writes.within(start, end)) > 0 || tx.deleted.Overlaps(shard.KeyRange(read))) {
 			x.contended, _ = tx.c.keys.span(start, end)
 			break
 		}

@@ -20,9 +20,9 @@ type keyRead struct {
 	conflicts bool     // the commit checks the revision
 }
 
-// Get reads the value of a key. It fails with ErrNotFound if the key has none. The result's key is the caller's slice;
-// its value belongs to the caller. A transaction keeps up to 32 MiB of what Get and MultiGet have read, so reading a
-// key again makes no request.
+// Get reads the value of a key. It fails with ErrNotFound if the key has none, as the empty key never does. The
+// result's key is the caller's slice; its value belongs to the caller. A transaction keeps up to 32 MiB of what Get and
+// MultiGet have read, so reading a key again makes no request.
 func (tx *Tx) Get(key []byte) (KeyValue, error) { return tx.get("Tx.Get", key, true) }
 
 // GetSnapshot is Get for a value that may change before the commit: that is no conflict.
@@ -67,6 +67,9 @@ func (tx *Tx) multiGet(keys [][]byte, conflicts bool) ([]*KeyValue, error) {
 	}
 	found := make([]*KeyValue, len(keys))
 	for i, key := range keys {
+		if len(key) == 0 {
+			continue
+		}
 		if !tx.isReplaced(key) {
 			stored, ok := fetched[string(key)]
 			if !ok {
@@ -78,7 +81,7 @@ func (tx *Tx) multiGet(keys [][]byte, conflicts bool) ([]*KeyValue, error) {
 				found[i] = &stored
 			}
 		}
-		if own, ok := tx.writes.Get(key); ok {
+		if own, ok := tx.writes.get(key); ok {
 			own.Key = key
 			if found[i], err = afterWrite(found[i], &own); err != nil {
 				return nil, tx.fail(&OpError{Op: "get", Key: key, Err: err})
@@ -110,7 +113,8 @@ func (tx *Tx) fetchUnknown(keys [][]byte) (map[string]KeyValue, error) {
 	fetched := map[string]KeyValue{}
 	var unknown [][]byte
 	for _, key := range keys {
-		if _, repeated := fetched[string(key)]; !repeated && !tx.reads[string(key)].cached && !tx.isReplaced(key) {
+		_, repeated := fetched[string(key)]
+		if len(key) > 0 && !repeated && !tx.reads[string(key)].cached && !tx.isReplaced(key) {
 			fetched[string(key)], unknown = KeyValue{}, append(unknown, key)
 		}
 	}

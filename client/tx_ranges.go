@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/ordered"
 )
@@ -15,7 +16,14 @@ import (
 // ranges that the transaction has read have more than about 50,000 keys. ClearRange has no such limit.
 func (tx *Tx) DeleteRange(start, end []byte) (deleted int, err error) {
 	defer tx.observe("Tx.DeleteRange").end(&err)
-	for kv, err := range tx.scan(ScanOptions{Start: start, End: end, KeysOnly: true}, true) {
+	if err := tx.check("delete range", start); err != nil {
+		return 0, err
+	}
+	span, err := userSpan(start, end)
+	if err != nil {
+		return 0, tx.fail(&OpError{Op: "delete range", Key: start, Err: err})
+	}
+	for kv, err := range tx.scan(ScanOptions{Start: start, End: end, KeysOnly: true, PageRows: defaultPageRows}, true) {
 		if err != nil {
 			return 0, err
 		}
@@ -28,10 +36,9 @@ func (tx *Tx) DeleteRange(start, end []byte) (deleted int, err error) {
 	case tx.readOnly:
 		return 0, tx.fail(&OpError{Op: "delete range", Key: start, Err: errReadOnly})
 	}
-	for _, w := range tx.writesIn(start, end) { // the scan has left out the deletes among them
+	for _, w := range tx.writes.within(start, end) { // the scan has left out the deletes among them
 		tx.nameDelete(w.Key)
 	}
-	span, _ := userSpan(start, end) // the scan has checked it
 	tx.deleteSpan(span)
 	return deleted, nil
 }
@@ -58,23 +65,6 @@ func (tx *Tx) ClearRange(start, end []byte) error {
 	return nil
 }
 
-// scannedRange is what a transaction has read of one scan.
-type scannedRange struct {
-	seen   shard.Span   // by the function
-	stored []shard.Span // of the scan's range: what the transaction had not deleted before, so that others can change it
-}
-
-// readSpans returns the spans whose stored keys the transaction's scans have read.
-func (tx *Tx) readSpans() (spans []shard.Span) {
-	for _, r := range tx.scans {
-		for _, s := range r.stored {
-			s.Start, s.End = shard.MaxKey(s.Start, r.seen.Start), shard.MinKey(s.End, r.seen.End)
-			spans = append(spans, s)
-		}
-	}
-	return spans
-}
-
 // nameDelete notes a key of a deleted span.
 func (tx *Tx) nameDelete(key []byte) {
 	if tx.namedDeletes == nil {
@@ -88,24 +78,29 @@ func (tx *Tx) nameDelete(key []byte) {
 // send sends a batch, which has the writes of single keys, with the deleted spans. The keys of the deleted spans are named as long as a batch takes
 // that: later writes may cut a span into more pieces than it has keys. But a batch that is not long is preferred.
 func (tx *Tx) send(b *BatchRequest) (BatchResult, error) {
+	o := callOptions{operation: tx.operation}
 	if tx.deleted.IsEmpty() {
-		return tx.c.batch(tx.ctx, b, callOptions{})
+		return tx.c.batch(tx.ctx, b, o)
+	}
+	if o.operation != nil { // every repetition needs the same form (Client.enlarge), and only this one takes any size
+		b.Then = tx.withDeletedSpans(b.Then)
+		return tx.c.largeBatch(tx.ctx, b, o)
 	}
 	named := *b
 	named.Then = tx.withNamedDeletes(slices.Clone(b.Then))
 	b.Then = tx.withDeletedSpans(b.Then)
 	if !tx.cleared && len(tx.namedDeletes) <= shard.BatchListMax && (!named.isLong() || b.isLong()) {
-		if res, err := tx.c.batch(tx.ctx, &named, callOptions{}); shard.RefusedInput(err) != shard.InputBatch {
+		if res, err := tx.c.batch(tx.ctx, &named, o); shard.RefusedInput(err) != shard.InputBatch {
 			return res, err
 		}
 	}
-	return tx.c.batch(tx.ctx, b, callOptions{})
+	return tx.c.batch(tx.ctx, b, o)
 }
 
 // withNamedDeletes returns writes, and the deletes of the keys of the spans that were not written again.
 func (tx *Tx) withNamedDeletes(writes []BatchOp) []BatchOp {
 	for _, key := range slices.Sorted(maps.Keys(tx.namedDeletes)) {
-		if _, written := tx.writes.Get([]byte(key)); !written {
+		if _, written := tx.writes.get([]byte(key)); !written {
 			writes = append(writes, DeleteOp([]byte(key)))
 		}
 	}
@@ -114,11 +109,13 @@ func (tx *Tx) withNamedDeletes(writes []BatchOp) []BatchOp {
 
 // deleteSpan records the delete of a span, which replaces the earlier writes within it.
 func (tx *Tx) deleteSpan(span shard.Span) {
-	for _, w := range tx.writesIn(span.Start[1:], span.End[1:]) {
+	for _, w := range tx.writes.within(span.Start[1:], span.End[1:]) {
 		tx.valueBytes -= len(w.Value)
-		tx.writes.Delete(w.Key)
+		tx.writes.remove(w.Key)
 	}
 	tx.deleted.Add(span)
+	tx.hidden.Add(span)
+	tx.ranges.covered.Add(span)
 }
 
 // isDeleted reports whether a key lies in a deleted span.
@@ -126,8 +123,17 @@ func (tx *Tx) isDeleted(key []byte) bool {
 	return !tx.deleted.IsEmpty() && tx.deleted.Overlaps(shard.KeyRange{Start: shard.UserKey(key)})
 }
 
-// withDeletedSpans returns writes, which are in order, and the deletes of the spans around them: a list writes no key twice.
+// withDeletedSpans returns writes, which are in order, and the deletes of the spans without them: a list writes no key
+// twice. Before cluster version 16 that takes a delete for each gap between the writes.
 func (tx *Tx) withDeletedSpans(writes []BatchOp) []BatchOp {
+	if len(writes) > 0 && tx.c.router.RequestVersion(clusterversion.V16) {
+		for span := range tx.deleted.All() {
+			rest := DeleteRangeOp(span.Start[1:], span.End[1:])
+			rest.skipsWritten = true
+			writes = append(writes, rest)
+		}
+		return writes
+	}
 	var written ordered.Spans
 	for i := range writes {
 		key := shard.UserKey(writes[i].Key)

@@ -3,7 +3,6 @@ package client
 import (
 	"bytes"
 	"fmt"
-	"slices"
 
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
@@ -57,7 +56,7 @@ func (tx *Tx) Add(key []byte, delta int64, opts ...CallOption) error {
 
 // withEarlierWrite returns the one write that does what the transaction has done to a key so far, and then an add.
 func (tx *Tx) withEarlierWrite(add BatchOp) (w BatchOp, err error) {
-	w, written := tx.writes.Get(add.Key)
+	w, written := tx.writes.get(add.Key)
 	switch {
 	case w.Kind == shard.KindAdd: // only the first add can create the key
 		w.Delta, err = shard.AddToCounter(add.Key, shard.FormatCounter(w.Delta), true, add.Delta)
@@ -109,15 +108,20 @@ func (tx *Tx) buffer(w BatchOp) error {
 	if err := shard.CheckValue(w.Value); err != nil {
 		return err
 	}
+	if w.ttl != 0 {
+		if err := (&callOptions{ttl: new(w.ttl), operation: tx.operation}).checkTTL(); err != nil {
+			return err
+		}
+	}
 	w.Key, w.Value = tx.c.keys.userKey(fullKey), bytes.Clone(w.Value)
-	replaced, _ := tx.writes.Get(w.Key)
+	replaced, _ := tx.writes.get(w.Key)
 	tx.valueBytes += len(w.Value) - len(replaced.Value)
-	tx.writes.Set(w.Key, w)
+	tx.writes.set(w)
 	tooMany := func(limit int, unit string) error {
 		return &InvalidError{Field: "transaction", Reason: fmt.Sprintf("writes more than %s %s", words.Count(limit), unit)}
 	}
 	switch {
-	case tx.writes.Len() > shard.BatchListMax:
+	case tx.writes.len() > shard.BatchListMax:
 		return tooMany(shard.BatchListMax, "keys")
 	case tx.valueBytes > shard.RequestBytesMax:
 		return tooMany(shard.RequestBytesMax, "bytes")
@@ -125,15 +129,10 @@ func (tx *Tx) buffer(w BatchOp) error {
 	return nil
 }
 
-// writesIn returns the writes to [start, end), in order; empty bounds: unbounded.
-func (tx *Tx) writesIn(start, end []byte) []BatchOp {
-	return slices.Collect(tx.writes.Range(start, end))
-}
-
-func (tx *Tx) hasWritten() bool { return tx.writes.Len() > 0 || !tx.deleted.IsEmpty() }
+func (tx *Tx) hasWritten() bool { return tx.writes.len() > 0 || !tx.deleted.IsEmpty() }
 
 // isReplaced reports whether the transaction has made the stored value of a key irrelevant.
 func (tx *Tx) isReplaced(key []byte) bool {
-	own, written := tx.writes.Get(key)
+	own, written := tx.writes.get(key)
 	return (written && own.Kind != shard.KindAdd) || tx.isDeleted(key)
 }
