@@ -97,6 +97,7 @@ func TestPlantedBugsFailTheirTests(t *testing.T) {
 		{Bug: planted.DigestPassesParts, Test: TestDigestAmidParts},
 		{Bug: planted.PassedDecisionStays, Test: TestReadDoesNotWaitForTheRevisionOfADecision},
 		{Bug: planted.OracleNotConfirmed, Test: TestValidationConfirmsTheOracle},
+		{Bug: planted.SharedNearOverflow, Test: TestCounterNearAnOverflowIsNotShared},
 		{Bug: planted.RevisionChosenEarly, Test: TestReadEndsBesideAStreamOfParts},
 		{Bug: planted.NobodyGivesWay, Test: TestTransactionsInACircle},
 		{Bug: planted.StaleScan, Test: TestSearchAnswersForClosedShardsOnly},

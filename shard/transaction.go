@@ -63,6 +63,12 @@ type Transaction struct {
 	Elsewhere BatchSize
 	// AddFails is of the parts in KindDecide, and that of the decision in KindResolve.
 	AddFails AddFails
+
+	// SharesCounters lets the part of a KindPrepare hold its counters together with others (shared_adds.go). In
+	// KindDecide and KindResolve it says that the attempt has such a part. It belongs to cluster version 16.
+	SharesCounters bool
+	// After is, in a KindResolve with SharesCounters, the attempt whose part has to end first. It may be zero.
+	After AttemptID
 }
 
 // AddFails names the lists of a transaction in which an add fails. If such a list is chosen, no shard writes anything.
@@ -81,20 +87,29 @@ const (
 	outcomeHeld = 1 << iota
 	outcomeAddFailsInThen
 	outcomeAddFailsInElse
+	outcomeSharesCounters
 	outcomeKnown = 1<<iota - 1
 )
 
-func appendOutcome(b []byte, held bool, fails AddFails) []byte {
-	return append(b, bitIf(held, outcomeHeld)|
+// The bits of the first flags of a KindPrepare.
+const (
+	prepareAlone = 1 << iota
+	prepareSharesCounters
+	prepareKnown = 1<<iota - 1
+)
+
+func appendOutcome(b []byte, held bool, fails AddFails, sharesCounters bool) []byte {
+	return append(b, bitIf(held, outcomeHeld)|bitIf(sharesCounters, outcomeSharesCounters)|
 		bitIf(fails.Then, outcomeAddFailsInThen)|bitIf(fails.Else, outcomeAddFailsInElse))
 }
 
-func (r *reader) outcome() (held bool, fails AddFails) {
+func (r *reader) outcome() (held bool, fails AddFails, sharesCounters bool) {
 	bits := r.Byte()
 	if bits&^outcomeKnown != 0 {
 		r.Fail("outcome %#x of a transaction", bits)
 	}
-	return bits&outcomeHeld != 0, AddFails{bits&outcomeAddFailsInThen != 0, bits&outcomeAddFailsInElse != 0}
+	fails = AddFails{bits&outcomeAddFailsInThen != 0, bits&outcomeAddFailsInElse != 0}
+	return bits&outcomeHeld != 0, fails, bits&outcomeSharesCounters != 0
 }
 
 func appendTransaction(b []byte, c *Command) []byte {
@@ -104,18 +119,21 @@ func appendTransaction(b []byte, c *Command) []byte {
 	case KindPrepare:
 		b = AppendAttemptID(b, t.Age)
 		b = codec.AppendBytes(b, t.Anchor)
-		b = appendBool(appendBool(b, t.Alone), t.Retry)
+		b = appendBool(append(b, bitIf(t.Alone, prepareAlone)|bitIf(t.SharesCounters, prepareSharesCounters)), t.Retry)
 		b = codec.AppendUvarints(b, uint64(t.Op.Session), t.Op.Sequence, uint64(t.StartRevision))
 		return appendBatch(b, c)
 	case KindDecide:
-		b = appendOutcome(AppendAttemptID(b, t.Age), t.Held, t.AddFails)
+		b = appendOutcome(AppendAttemptID(b, t.Age), t.Held, t.AddFails, t.SharesCounters)
 		b = codec.AppendUvarints(b, uint64(t.Since), t.Elsewhere.Rows, t.Elsewhere.Bytes, t.Elsewhere.Deleted, uint64(len(t.Parts)))
 		for _, key := range t.Parts {
 			b = codec.AppendBytes(b, key)
 		}
 		return appendBatch(b, c)
 	case KindResolve:
-		b = codec.AppendUvarints(appendOutcome(b, t.Held, t.AddFails), uint64(c.Revision))
+		b = codec.AppendUvarints(appendOutcome(b, t.Held, t.AddFails, t.SharesCounters), uint64(c.Revision))
+		if t.SharesCounters {
+			b = AppendAttemptID(b, t.After)
+		}
 	}
 	return append(b, c.Key...)
 }
@@ -133,22 +151,30 @@ func (r *reader) transaction(c *Command) {
 	c.Transaction = t
 	switch c.Kind {
 	case KindPrepare:
-		t.Age, t.Anchor, t.Alone, t.Retry = ReadAttemptID(&r.Reader), r.Bytes(), r.bool(), r.bool()
+		t.Age, t.Anchor = ReadAttemptID(&r.Reader), r.Bytes()
+		flags := r.Byte()
+		if flags&^prepareKnown != 0 {
+			r.Fail("flags %#x of a prepare", flags)
+		}
+		t.Alone, t.SharesCounters, t.Retry = flags&prepareAlone != 0, flags&prepareSharesCounters != 0, r.bool()
 		t.Op = OpID{Session: Session(r.Uvarint()), Sequence: r.Uvarint()}
 		t.StartRevision = r.revision()
 		r.batch(c)
 		return
 	case KindDecide:
 		t.Age = ReadAttemptID(&r.Reader)
-		t.Held, t.AddFails = r.outcome()
+		t.Held, t.AddFails, t.SharesCounters = r.outcome()
 		t.Since = r.revision()
 		t.Elsewhere = BatchSize{Rows: r.Uvarint(), Bytes: r.Uvarint(), Deleted: r.Uvarint()}
 		t.Parts = r.partKeys()
 		r.batch(c)
 		return
 	case KindResolve:
-		t.Held, t.AddFails = r.outcome()
+		t.Held, t.AddFails, t.SharesCounters = r.outcome()
 		c.Revision = r.revision()
+		if t.SharesCounters {
+			t.After = ReadAttemptID(&r.Reader)
+		}
 	}
 	c.Key = r.Rest()
 }
@@ -184,12 +210,15 @@ type Decision struct {
 	Parts    [][]byte // a key in each shard with a part
 	// AddFailed says that an add of the chosen list has failed. The parts end at Revision, and write nothing.
 	AddFailed bool
+	// SharesCounters says that a part holds its counters together with others; see ResolveAmong.
+	SharesCounters bool
 }
 
 // Resolve returns the command that ends the part in the shard of a key. A decision without a Revision stands for none.
 func (d *Decision) Resolve(key []byte) *Command {
 	return &Command{Kind: KindResolve, Key: key, Revision: d.Revision,
-		Transaction: &Transaction{Attempt: d.Attempt, Held: d.Held, AddFails: AddFailsIn(d.Held, d.AddFailed)}}
+		Transaction: &Transaction{Attempt: d.Attempt, Held: d.Held, AddFails: AddFailsIn(d.Held, d.AddFailed),
+			SharesCounters: d.SharesCounters}}
 }
 
 // FenceResult returns the decision as the result of a KindFence. Its Count is 1 if an add has failed.
@@ -197,14 +226,14 @@ func (d *Decision) FenceResult() Result {
 	return Result{Revision: d.Revision, Found: d.Held, Count: uint64(bitIf(d.AddFailed, 1))}
 }
 
-// FencedDecision returns the decision in the result of a KindFence, without its Parts.
+// FencedDecision returns the decision in the result of a KindFence, without Parts and SharesCounters.
 func FencedDecision(attempt AttemptID, res *Result) *Decision {
 	return &Decision{Attempt: attempt, Revision: res.Revision, Held: res.Found, AddFailed: res.Count != 0}
 }
 
 // AppendDecision appends the encoding of d to b.
 func AppendDecision(b []byte, d *Decision) []byte {
-	b = appendOutcome(AppendAttemptID(b, d.Attempt), d.Held, AddFailsIn(d.Held, d.AddFailed))
+	b = appendOutcome(AppendAttemptID(b, d.Attempt), d.Held, AddFailsIn(d.Held, d.AddFailed), d.SharesCounters)
 	b = codec.AppendUvarints(b, uint64(d.Revision), uint64(len(d.Parts)))
 	for _, key := range d.Parts {
 		b = codec.AppendBytes(b, key)
@@ -216,10 +245,11 @@ func AppendDecision(b []byte, d *Decision) []byte {
 func DecodeDecision(b []byte) (*Decision, error) {
 	r := newReader(bytes.Clone(b))
 	attempt := ReadAttemptID(&r.Reader)
-	held, fails := r.outcome()
+	held, fails, sharesCounters := r.outcome()
 	if fails.In(!held) {
 		r.Fail("a decision about the list that was not chosen")
 	}
-	d := &Decision{Attempt: attempt, Held: held, AddFailed: fails.In(held), Revision: r.revision(), Parts: r.partKeys()}
+	d := &Decision{Attempt: attempt, Held: held, AddFailed: fails.In(held), Revision: r.revision(), Parts: r.partKeys(),
+		SharesCounters: sharesCounters}
 	return d, r.Done()
 }

@@ -52,13 +52,18 @@ func ApplyLogs(e *storage.Engine) error {
 	return nil
 }
 
-// endParts ends the parts whose decision is known.
+// endParts ends the parts whose decision is known, in the order of their revisions.
 func endParts(e *storage.Engine, s *storage.ReplicaState, decisions map[shard.AttemptID]*shard.Decision) error {
+	var resolves []*shard.Command
 	for _, p := range s.Parts {
 		if d := decisions[p.Attempt()]; d != nil && !p.IsSweep() {
-			if err := applyAfterLog(e, s, d.Resolve(p.Prepare.RoutingKey())); err != nil {
-				return err
-			}
+			resolves = append(resolves, d.Resolve(p.Prepare.RoutingKey()))
+		}
+	}
+	slices.SortFunc(resolves, func(a, b *shard.Command) int { return cmp.Compare(a.Revision, b.Revision) })
+	for _, c := range resolves {
+		if err := applyAfterLog(e, s, c); err != nil {
+			return err
 		}
 	}
 	return finishSweeps(e, s)

@@ -15,6 +15,10 @@ var addScenarios = addScripts(map[string]scripted{
 		cfg.Adds, cfg.Workload.Clients, cfg.Workload.Watchers = true, 4, 1
 		cfg.Workload.LeaseInterval = 50 * time.Millisecond
 	}},
+	"BusyCountersUnderFaults": {busyCountersUnderFaults, func(cfg *Config) {
+		noLoad(cfg)
+		cfg.Workload.Watchers = 1
+	}},
 	"FailedAddLosesItsLeader": {failedAddLosesItsLeader, noLoad},
 })
 
@@ -27,6 +31,36 @@ func addsWhileShardsChange(s *Script) {
 	mergeAndSplitAll(s)
 	adds := s.run.workload.Adds
 	s.Require(adds.Added > 20 && adds.Failed > 0, "adds: %+v", adds)
+}
+
+// busyCountersUnderFaults lets parts share counters, while leaders change and the commands between them are lost or late.
+// The counters are read all the time.
+func busyCountersUnderFaults(s *Script) {
+	w, c, l := s.run.workload, s.run.cluster, s.run.cluster.loop
+	stopped, shared := false, 0
+	s.run.checker.onApply = append(s.run.checker.onApply, func(_ *Node, _ shard.ID, cmd *shard.Command) {
+		if cmd.Kind == shard.KindResolve && !cmd.Transaction.After.IsZero() {
+			shared++
+		}
+	})
+	for _, wc := range w.clients {
+		var next func()
+		next = func() {
+			if !stopped {
+				wc.transferAtOnce(5, func() { s.After(l.between(0, 5*time.Millisecond), next) })
+			}
+		}
+		next()
+	}
+	randomCounter := func() []byte { return w.counter(l.rand.IntN(counterKeys)) }
+	s.Every(30*time.Millisecond, func() { w.clients[0].get(randomCounter(), patientTimeout, func(error) {}) })
+	s.Every(50*time.Millisecond, func() { s.run.nemesis.breakStreams() })
+	s.Every(50*time.Millisecond, func() { s.TransferLeader(c.shardOf(randomCounter()), s.otherNode()) })
+	s.Sleep(2 * time.Second)
+	s.crashFor([]*Node{s.otherNode()}, time.Second)
+	s.Sleep(3 * time.Second)
+	stopped = true
+	s.Require(shared > 100, "only %d parts have shared a counter", shared)
 }
 
 // mergeAndSplitAll brings the keys into one shard and separates them again, while responses are lost.

@@ -16,9 +16,10 @@ import (
 // values that are no numbers. Deltas and initial values are large random numbers. Like all values they are then unique
 // in a run, and so are the sums.
 const (
-	counterKeys = 3
-	deltaMax    = 1 << 50
-	addPauseMax = 60 * time.Millisecond
+	counterKeys   = 3
+	deltaMax      = 1 << 50
+	smallDeltaMax = 1 << 40
+	addPauseMax   = 60 * time.Millisecond
 )
 
 // AddCounts counts the acknowledged batches whose chosen list has an add.
@@ -31,6 +32,10 @@ func (wc *workloadClient) scheduleAdd() {
 		if w.stopped {
 			return
 		}
+		if l.chance(150) {
+			wc.transferAtOnce(2+l.rand.IntN(4), wc.scheduleAdd)
+			return
+		}
 		var c *MultiOp
 		c = wc.runMultiOp(wc.randomAdd(), l.between(wc.timeoutMax/10, wc.timeoutMax), 0, func() {
 			w.countAdd(c)
@@ -38,6 +43,29 @@ func (wc *workloadClient) scheduleAdd() {
 		})
 	})
 }
+
+// transferAtOnce runs some batches at the same time that add little to the same counters, so that their parts may share
+// these (replica/shared_counters.go).
+func (wc *workloadClient) transferAtOnce(batches int, then func()) {
+	w, l := wc.workload, wc.workload.cluster.loop
+	left := batches
+	for range batches {
+		cmd := shard.Command{Kind: shard.KindBatch}
+		for i := range 2 + l.rand.IntN(counterKeys-1) {
+			cmd.Then = append(cmd.Then, shard.BatchOp{Kind: shard.KindAdd, Key: w.counter(i),
+				Delta: l.rand.Int64N(2*smallDeltaMax) - smallDeltaMax})
+		}
+		var c *MultiOp
+		c = wc.runMultiOp(cmd, l.between(wc.timeoutMax/10, wc.timeoutMax), 0, func() {
+			w.countAdd(c)
+			if left--; left == 0 {
+				then()
+			}
+		})
+	}
+}
+
+func (w *Workload) counter(i int) []byte { return w.keys[i*len(w.keys)/counterKeys] }
 
 func (w *Workload) countAdd(c *MultiOp) {
 	switch {
@@ -59,8 +87,7 @@ func (wc *workloadClient) randomAdd() shard.Command {
 	w, l := wc.workload, wc.workload.cluster.loop
 	var adds []shard.BatchOp
 	for _, i := range l.rand.Perm(counterKeys)[:1+l.rand.IntN(counterKeys)] {
-		key := w.keys[i*len(w.keys)/counterKeys]
-		adds = append(adds, shard.BatchOp{Kind: shard.KindAdd, Key: key, Delta: l.rand.Int64N(2*deltaMax) - deltaMax})
+		adds = append(adds, shard.BatchOp{Kind: shard.KindAdd, Key: w.counter(i), Delta: l.rand.Int64N(2*deltaMax) - deltaMax})
 	}
 	if l.rand.IntN(4) == 0 {
 		adds[0].Lease = w.leases[l.rand.IntN(leaseSlots)]

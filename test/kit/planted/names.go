@@ -187,6 +187,9 @@ const (
 	PassedDecisionStays         Bug = "validation-passed: a decision keeps a revision that a read has passed"
 	OracleNotConfirmed          Bug = "validation-oracle: a validation takes a revision of a deposed oracle"
 	LateShardValidated          Bug = "validation-late: a silent shard is validated again and again"
+	SharedPartsEndInAnyOrder    Bug = "shared-order: parts that share a counter end in any order"
+	SharedNearOverflow          Bug = "shared-overflow: parts share a counter that may overflow"
+	SumOfSharedPrepare          Bug = "shared-sum: the caller gets the sum that a shared part has seen"
 	NobodyGivesWay              Bug = "transactions wait for each other whatever their age"
 	SweepAborted                Bug = "sweep-aborted: a late answer ends a sweep"
 	CursorIgnored               Bug = "cursor-ignored: a repeated step is applied"
@@ -459,6 +462,7 @@ func Bugs() []Bug {
 		PreparesOvertake, PrecedenceNeverLapses, ScanMeetsNewParts, RevisionChosenEarly,
 		ValidatedEarly, ValidatedOnce, ValidationPassesWrites, ValidationPassesParts, ReadPassesDecision,
 		PassedDecisionStays, OracleNotConfirmed, LateShardValidated,
+		SharedPartsEndInAnyOrder, SharedNearOverflow, SumOfSharedPrepare,
 		AddWraps, AddRepeatedOnLatest, AddDropsLease, AddAttachesKey, FailedAddKeepsWrites, FailedAddOfPartIgnored,
 		PartWritesBesideFailedAdd, FenceOmitsFailedAdd, AddFailsInIdleList, LargeRetryOmitsFailedAdd, AddsConflict, AddUnread,
 		PinIgnoresZones, PinBlocksRepair, PinBlocksDrain, PinnedLeaderBalanced, PinBoundaryMerged, PinFillsDisk,
