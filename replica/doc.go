@@ -78,7 +78,8 @@
 //
 // A batch whose keys lie in several shards is coordinated by the leader of one of them. The comment of
 // transaction.go explains the protocol. A batch that can only read is read at one revision, without locks
-// (evaluate.go).
+// (evaluate.go). A shard that a transaction only reads gets no log entry (validate.go), and parts that only add may share
+// their counters (shared_counters.go).
 //
 // The leader screens the compares of a batch before it holds a key or takes a revision (screen.go). Transactions that
 // contend for keys across shards wait for each other at their coordinators (claims.go). Transactions starve no
@@ -119,6 +120,7 @@
 //     been proposed is never repeated here.
 //   - A read of the latest state is served only after its group has confirmed it, and only from a
 //     view that belongs to the current descriptor.
+//   - A decision is proposed at a revision only if each other shard has a part, or was read at the revision before it.
 //   - A read or write of a key that a transaction holds waits for the end of the part (blocked.go). Only an
 //     entry of the shard's own log ends one.
 //   - A replica whose data is suspect or outvoted serves nothing, even if it is elected (quarantine.go).
