@@ -17,7 +17,7 @@ import (
 type readQueue struct {
 	store     *Store
 	gets      lookupQueue[*read]
-	batches   lookupQueue[*read] // and the meta shard's scans; each has a view of its own
+	batches   lookupQueue[*read] // and the meta shard's scans, and validations; each has a view of its own
 	serveScan func()             // scanStep, bound once
 
 	mu          sync.Mutex
@@ -62,7 +62,7 @@ func (q *readQueue) addAll(reads []*read) {
 			gets = append(gets, rd)
 		case rd.command.Validation && rd.command.Elements() <= validatedAsGetsMax && !rd.command.HasRanges():
 			gets = append(gets, rd)
-		case rd.r.shardID == shard.MetaID: // routing must not wait behind the scans of users
+		case rd.r.shardID == shard.MetaID, rd.command.Validation: // routing and writes must not wait behind scans
 			q.batches.add(rd)
 		case kind == shard.KindScan, kind == shard.KindUsage, rd.command.HasRanges():
 			q.mu.Lock()

@@ -14,8 +14,8 @@ package replica
 // Invariant: the parts that hold a counter together are resolved in the order of their revisions.
 //
 // They have one anchor, so one log has all their decisions, and keeps each until its parts have ended. A resolve names
-// the newest earlier decision with a part at the same key, and is refused while that part exists. The answer to a
-// KindFence names none, so it ends such a part only if there is no decision.
+// the newest earlier decision with a part at the same key, and is refused while that part exists. It is sent again after
+// the next one that succeeds. The answer to a KindFence names none, so it ends such a part only if there is no decision.
 //
 // # What breaks
 //
@@ -43,6 +43,10 @@ type busyCounters struct {
 	attempts map[counterPair]int
 }
 
+// sharingAttemptsMax bounds the attempts that ask to share. A shard may refuse that for good, and only an attempt that
+// does not ask waits there, and gets precedence.
+const sharingAttemptsMax = 3
+
 // chooseShared notes the shares that hold their counters together with those of other attempts.
 func (t *transaction) chooseShared() {
 	s := t.w.r.store
@@ -55,7 +59,7 @@ func (t *transaction) chooseShared() {
 	for i := range t.others {
 		if share := &t.others[i]; share.MayShareCounters() {
 			pair := counterPair{string(t.anchor), string(t.keyOf(share))}
-			t.answers[i].sharesCounters = busy.attempts[pair] > 0
+			t.answers[i].sharesCounters = busy.attempts[pair] > 0 && t.conflicts < sharingAttemptsMax
 			busy.attempts[pair]++
 			t.counters = append(t.counters, pair)
 		}

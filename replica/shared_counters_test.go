@@ -183,3 +183,51 @@ func TestCommandsThatNobodyWaitsForShareTheNextEntry(t *testing.T) {
 	}
 	h.expectContent("c=1 d=2 g=1 h=2 ")
 }
+
+// Other transfers always hold the counter, and one more adds to a value that is no number.
+func TestTransferThatCannotShareDoesNotStarve(t *testing.T) {
+	h := newTransactionTest(t)
+	h.write(h.groups[1], "\x02h", "text")
+	failing := transfer(1, 1)
+	failing.Then = append(failing.Then, shard.BatchOp{Kind: shard.KindAdd, Key: []byte("\x02h"), Delta: 1})
+	var a *answer
+	for i := uint64(2); i < 400 && (a == nil || a.times == 0); i++ {
+		h.send(target(7), transfer(i, 1))
+		if i == 20 {
+			a = h.send(target(7), failing)
+		}
+		for _, g := range h.groups {
+			h.env.Drain()
+			g.apply(t)
+			g.confirm(nil)
+		}
+		h.env.Advance(5 * time.Millisecond)
+	}
+	if p := a.response(t); p.Err != nil || shard.FailedAdd(p.Result.Results) != 2 {
+		t.Errorf("%+v", p)
+	}
+	h.settleAll(2 * time.Second)
+}
+
+// The resolves reach their shard in the wrong order.
+func TestEarlyResolveIsRepeatedAtOnce(t *testing.T) {
+	h := newTransactionTest(t)
+	anchor, key := h.groups[0], []byte("\x02g")
+	h.revisions.Allocate(3, func(shard.Revision, error) {})
+	for attempt := uint64(1); attempt <= 3; attempt++ {
+		if err := h.sendAsNode(sharedPart(attempt, "c", "g")); err != nil {
+			t.Fatal(err)
+		}
+		c := puts(attempt, "1", "c")
+		c.Kind, c.Transaction = shard.KindDecide, &shard.Transaction{Attempt: deadAttempt(attempt), Age: deadAttempt(attempt),
+			Held: true, Parts: [][]byte{key}, SharesCounters: true}
+		anchor.addToLog(t, shard.Revision(attempt), c)
+	}
+	anchor.apply(t)
+	h.env.Drain()
+	slices.Reverse(h.groups[1].proposals)
+	h.settle(time.Millisecond, h.groups[1])
+	if p := h.read(h.groups[1], get("\x02g")); string(p.Result.Value) != "6" {
+		t.Errorf("%+v", p)
+	}
+}

@@ -36,11 +36,11 @@ const (
 // batchAge says which reads of the latest state have to heed a batch. The zero value is that of no batch.
 type batchAge struct {
 	stuckAt   time.Duration
-	written   *batchKeys
+	written   *writtenKeys
 	protected bool // no read overtakes it, because the batch just before it had to give up its revisions
 
 	validating int  // its last writes, which need a validation (validate.go)
-	passed     bool // a read of their keys has not waited for them
+	passed     bool // a read of the batch's keys has not waited for it
 }
 
 func (b batchAge) holdsUp(rd *read) bool {
@@ -56,7 +56,7 @@ type allocationWatchdog struct {
 }
 
 // beginAllocationLocked is called before batch asks for its revisions.
-func (a *revisionAllocator) beginAllocationLocked(now time.Duration, written *batchKeys, validating int) {
+func (a *revisionAllocator) beginAllocationLocked(now time.Duration, written *writtenKeys, validating int) {
 	a.watchdog = allocationWatchdog{batchAge: batchAge{stuckAt: now + stuckAfter, written: written,
 		protected: now < a.watchdog.protectUntil, validating: validating}}
 	a.publishBatchesLocked()

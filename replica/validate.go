@@ -31,7 +31,7 @@ package replica
 // above R was allocated.
 //
 //   - In other shards its parts see to that. In the anchor's shard, a read of the latest state waits from the moment
-//     at which the leader knows R.
+//     at which the leader knows R. It also waits for the writes ahead of the decision, which that may read.
 //   - A read must not wait for the meta shard. If it arrives while the batch does, it goes on, and the batch's
 //     transactions give up their revisions.
 //   - No revision above R may be older than the request for R. A deposed oracle would break that (arrival.go), so the
@@ -42,14 +42,16 @@ package replica
 // Revisions enter a log in order, so the anchor's next batch waits for the validation.
 //
 //   - The transactions take the last revisions of their batch, whose other writes are replicated meanwhile. The next
-//     batch then overlaps the decisions. So a write waits for a validation or for a replication, and not for both.
+//     batch then overlaps the decisions. So a write usually waits for a validation or a replication, and not for both.
 //   - A validation waits for no write and no part, because such waits would form chains and circles across shards. It
 //     is refused if one of its keys may still be written below R (written_keys.go).
-//   - After a refusal, an error or Closer.patience, the transaction gives up R and prepares these shards after all. A
-//     shard that was late is prepared by all transactions of the node for a while (lateShards).
+//   - After a refusal, an error or Closer.patience, the transaction gives up R and prepares these shards after all. So
+//     it does if resolves make its revision stale twice. A shard that was late, or had a wide range to read, is prepared
+//     by all transactions of the node for a while (lateShards).
 //   - Between sites nothing is validated, because batches follow each other there within a fraction of a round trip.
 
 import (
+	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -88,7 +90,8 @@ func (a *revisionAllocator) putValidatingLast() int {
 	return len(validating)
 }
 
-// onlyDecisionsLeftLocked reports whether the next batch may overlap the one in flight, whose other writes have landed.
+// onlyDecisionsLeftLocked reports whether the next batch may overlap the one in flight, because that has no more writes
+// left than it had decisions.
 func (a *revisionAllocator) onlyDecisionsLeftLocked() bool {
 	return len(a.flights) == 1 && a.flights[0].left <= a.flights[0].age.validating
 }
@@ -200,7 +203,7 @@ func (v *validation) noteLateShards() {
 	s := v.a.r.store
 	for _, w := range v.a.batch {
 		for _, i := range w.transaction.validated {
-			if t := w.transaction; !t.answers[i].known {
+			if t := w.transaction; !t.answers[i].known || errors.Is(t.answers[i].err, shard.ErrRangeTooWide) {
 				s.transactions.late.add(t.others[i].Span, s.cfg.Env.Now())
 			}
 		}
@@ -218,7 +221,6 @@ func (v *validation) end() {
 		case v.confirmed && lost != nil:
 			w.repeat(func() { t.lose(lost) })
 		case !v.confirmed || slices.ContainsFunc(t.validated, lacksAnswer):
-			addTo(&s.stats.ValidationsRefused, 1)
 			w.repeat(t.prepareValidated)
 		default:
 			addTo(&s.stats.Validations, 1)
@@ -231,6 +233,7 @@ func (v *validation) end() {
 
 // prepareValidated lets the attempt go on with a part in each shard.
 func (t *transaction) prepareValidated() {
+	addTo(&t.w.r.store.stats.ValidationsRefused, 1)
 	shares := t.validated
 	for _, i := range shares {
 		t.answers[i] = shareAnswer{}
@@ -241,7 +244,7 @@ func (t *transaction) prepareValidated() {
 	t.ask(false, t.decide, shares...)
 }
 
-// meetValidations returns the revision up to which a read of the latest state has to wait for decisions, or 0. It may
+// meetValidations returns the revision up to which a read of the latest state has to wait for writes, or 0. It may
 // void the validations of a batch that waits for the meta shard.
 func (a *revisionAllocator) meetValidations(rd *read) (awaited shard.Revision) {
 	c := &rd.command
@@ -250,11 +253,11 @@ func (a *revisionAllocator) meetValidations(rd *read) (awaited shard.Revision) {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if dog := &a.watchdog; dog.validating > 0 && dog.written.validating.meet(c) {
+	if dog := &a.watchdog; dog.validating > 0 && dog.written.meet(c) {
 		dog.passed = true
 	}
 	for i := range a.flights {
-		if f := &a.flights[i]; f.age.validating > 0 && f.written.validating.meet(c) {
+		if f := &a.flights[i]; f.age.written != nil && f.written.meet(c) { // else the watchdog has it
 			awaited = f.end - 1
 		}
 	}
@@ -268,13 +271,17 @@ func (a *revisionAllocator) wasPassedByRead() bool {
 	return a.flights[len(a.flights)-1].age.passed
 }
 
-// validate serves a validation. Its ranges have the bounds of a prepare's, which then tells the caller about them.
+// validatedKeysMax bounds the keys in the ranges of a validation, which then takes a few milliseconds. It is below the
+// bound of a prepare, so only that decides whether a transaction is refused.
+const validatedKeysMax = 10_000
+
+// validate serves a validation.
 func (rd *read) validate() {
 	if !rd.command.HasRanges() {
 		rd.readAtRevision()
 		return
 	}
-	k := &widthCheck{r: rd.r, left: shard.DeleteRangeVersionsMax}
+	k := &widthCheck{r: rd.r, left: validatedKeysMax}
 	k.start(&rd.command, func() {
 		if k.err != nil || k.left < 0 {
 			rd.fail(shard.ErrRangeTooWide)

@@ -113,18 +113,63 @@ func TestValidationsAllowNoWriteSkew(t *testing.T) {
 	}
 }
 
-func TestValidatedRangeHasTheBoundOfAPrepare(t *testing.T) {
-	for keys, want := range map[int]error{shard.DeleteRangeVersionsMax: nil, shard.DeleteRangeVersionsMax + 1: shard.ErrRangeTooWide} {
+func TestWideRangeIsLeftToAPrepare(t *testing.T) {
+	for _, x := range []struct {
+		keys               int
+		want               error
+		validated, refused uint64
+	}{
+		{validatedKeysMax, nil, 2, 0},
+		{validatedKeysMax + 1, nil, 0, 1}, // the second transaction does not try
+		{shard.DeleteRangeVersionsMax + 1, shard.ErrRangeTooWide, 0, 1},
+	} {
 		h := newTransactionTest(t)
-		h.putOldKeys(keys, false) // in the first shard
+		h.putOldKeys(x.keys, false) // in the first shard
 		h.write(h.groups[1], "\x02g", "old")
-		c := puts(1, "1", "g")
-		c.Compares = []shard.Compare{{Kind: shard.CompareUnchanged, Key: []byte("\x02b"), End: []byte("\x02f"), Revision: 1}}
-		a := h.send(target(8), c)
-		h.settleAll(time.Second)
-		if err := a.response(t).Err; !errors.Is(err, want) || (h.store.Stats().Validations == 1) != (want == nil) {
-			t.Errorf("%d keys: %v, %d validations", keys, err, h.store.Stats().Validations)
+		for sequence := range uint64(2) {
+			c := puts(1+sequence, "1", "g")
+			c.Compares = []shard.Compare{{Kind: shard.CompareUnchanged, Key: []byte("\x02b"), End: []byte("\x02f"), Revision: 1}}
+			a := h.send(target(8), c)
+			h.settleAll(lateTimeMin / 4)
+			if err := a.response(t).Err; !errors.Is(err, x.want) {
+				t.Errorf("%d keys: %v", x.keys, err)
+			}
 		}
+		if s := h.store.Stats(); s.Validations != x.validated || s.ValidationsRefused != x.refused {
+			t.Errorf("%d keys: %d validations, and %d refused", x.keys, s.Validations, s.ValidationsRefused)
+		}
+	}
+}
+
+// The resolves of other transactions overtake the decision during each validation.
+func TestDecisionThatIsStaleTwiceIsPrepared(t *testing.T) {
+	h := newValidationTest(t)
+	anchor := h.groups[0]
+	a := h.send(target(7), reader(1, "g"))
+	for attempt := range uint64(2) {
+		h.env.Drain()
+		h.leavePart(anchor, 50+attempt, "n", "d")
+		h.revisions.Allocate(1, func(revision shard.Revision, _ error) { anchor.addToLog(t, 0, resolvePart(50+attempt, "d", revision)) })
+		h.settle(10*time.Millisecond, h.groups[1])
+		anchor.apply(t)
+	}
+	h.expectRead(a, "old", 2, 1)
+}
+
+// The decision may read what the put writes, and does not hold up the writes that follow it in other shards.
+func TestReadWaitsForTheWritesAheadOfADecision(t *testing.T) {
+	h := newValidationTest(t)
+	h.send(target(7), put("\x02b", "first"))
+	a := h.send(target(7), reader(1, "g", "d"))
+	h.send(target(7), put("\x02d", "ahead"))
+	h.env.Drain()
+	h.groups[0].apply(t)
+	h.env.Drain()
+	later := h.readLatest(get("\x02d"))
+	later.pending(t)
+	h.expectRead(a, "old", 1, 0)
+	if !later.response(t).Result.Found {
+		t.Error("the read has missed the put")
 	}
 }
 
@@ -143,7 +188,7 @@ func TestWhatWaitsForAValidation(t *testing.T) {
 	for _, c := range []shard.Command{get("\x02c"), at("\x02c"), scan("\x02b", "\x02d")} {
 		waiting = append(waiting, h.send(target(7), c))
 	}
-	for _, c := range []shard.Command{get("\x02e"), at("\x02e"), scan("\x02d", "\x02f")} {
+	for _, c := range []shard.Command{get("\x02e"), at("\x02e"), scan("\x02e", "\x02f")} {
 		passing = append(passing, h.send(target(7), c))
 	}
 	h.settle(10*time.Millisecond, anchor)

@@ -8,43 +8,24 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// batchKeys has the keys that a batch may write, from its request for revisions until all its writes have an outcome.
-// They let a read pass the writes of other keys. The allocator's lock guards them.
-type batchKeys struct {
-	validating writtenKeys // of the decisions that need a validation (validate.go)
-	others     writtenKeys
-}
-
-var batchKeysPool = sync.Pool{New: func() any { return new(batchKeys) }}
-
-// keysOfBatch returns the keys of some writes. The caller releases them.
-func keysOfBatch(writes []*write) *batchKeys {
-	k := batchKeysPool.Get().(*batchKeys)
-	for _, w := range writes {
-		if w.validates() {
-			k.validating.add(w)
-		} else {
-			k.others.add(w)
-		}
-	}
-	return k
-}
-
-func (k *batchKeys) release() {
-	k.validating.reset()
-	k.others.reset()
-	batchKeysPool.Put(k)
-}
-
-func (k *batchKeys) meet(read *shard.Command) bool {
-	return k.validating.meet(read) || k.others.meet(read)
-}
-
-// writtenKeys has copies of keys, because the memory of a write is reused after its reply.
+// writtenKeys has the keys that a batch may write, from its request for revisions until all its writes have an outcome.
+// They let a read pass the writes of other keys. They are copies, because the memory of a write is reused after its
+// reply. The allocator's lock guards them.
 type writtenKeys struct {
 	all    bool // they are too many, or not known
 	ranges []shard.KeyRange
 	memory []byte
+}
+
+var writtenKeysPool = sync.Pool{New: func() any { return new(writtenKeys) }}
+
+// keysOfBatch returns the keys of some writes. The caller releases them.
+func keysOfBatch(writes []*write) *writtenKeys {
+	k := writtenKeysPool.Get().(*writtenKeys)
+	for _, w := range writes {
+		k.add(w)
+	}
+	return k
 }
 
 // writtenKeysMax bounds the time for which a read holds the allocator's lock.
@@ -75,9 +56,10 @@ func (k *writtenKeys) copy(key []byte) []byte {
 	return k.memory[len(k.memory)-len(key):]
 }
 
-func (k *writtenKeys) reset() {
+func (k *writtenKeys) release() {
 	clear(k.ranges)
 	*k = writtenKeys{ranges: k.ranges[:0], memory: k.memory[:0]}
+	writtenKeysPool.Put(k)
 }
 
 // meet returns false only if a get, a scan or a batch that writes nothing names none of the keys.
