@@ -91,7 +91,7 @@ func (ck *Checker) checkVersions(node string, v *storage.View, s *storage.Replic
 			ck.Fail("%s shard %d: reading the versions of %q: %v", node, s.Descriptor.ID, key, err)
 			return
 		}
-		last, held := ck.writes.sweeps.settled(s, key, held)
+		last, held := ck.writes.settled(s, key, held)
 		if why := m.differs(key, held, s.GCThreshold, last); why != "" {
 			ck.Fail("%s has wrong versions of %q in shard %d at index %d, with GC threshold %d: %s", node, key, s.Descriptor.ID, s.Applied, s.GCThreshold, why)
 			return

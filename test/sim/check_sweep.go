@@ -86,15 +86,23 @@ func (l *sweepLog) deletesKey(attempt shard.AttemptID, key string) bool {
 
 // settled returns the revision up to which a replica must have the model's versions of a key. Above it a transaction may be decided,
 // and not resolved or swept here. held loses the marker that a sweep may still replace.
-func (l *sweepLog) settled(s *storage.ReplicaState, key string, held []version) (shard.Revision, []version) {
+func (l *writeLog) settled(s *storage.ReplicaState, key string, held []version) (shard.Revision, []version) {
 	last := s.LastRevision
 	for _, p := range s.Parts {
-		if !p.BlocksByValue(&shard.Command{Kind: shard.KindPut, Key: []byte(key)}, func([]byte) bool { return l.deletesKey(p.Attempt(), key) }) {
+		if !p.BlocksByValue(&shard.Command{Kind: shard.KindPut, Key: []byte(key)}, func([]byte) bool { return l.sweeps.deletesKey(p.Attempt(), key) }) {
 			continue
 		}
-		last = min(last, p.Last)
+		switch d := l.transactions.decided[p.Attempt()]; {
+		case !p.Prepare.Transaction.SharesCounters:
+			last = min(last, p.Last)
+		case d != nil && d.Revision > p.Last: // other parts may have written the counter since, but only below it
+			last = min(last, d.Revision-1)
+		}
 		if p.IsSweep() && key == string(p.Prepare.Transaction.Anchor) {
 			held = slices.DeleteFunc(held, func(v version) bool { return v.marker == p.SweepRevision() })
+		}
+		if own := l.model.get(key, p.Last+1); p.IsSweep() && own.revision == p.SweepRevision() {
+			last = own.revision // the sweep's transaction has put the key, and skips it
 		}
 	}
 	return last, held

@@ -226,6 +226,9 @@ func expandLargeDeletes(ops []shard.BatchOp, keys []string) []shard.BatchOp {
 		return ops
 	}
 	for _, key := range keys {
+		if slices.ContainsFunc(ops, func(o shard.BatchOp) bool { return o.End == nil && string(o.Key) == key }) {
+			continue // see shard.BatchOp.SkipsWritten
+		}
 		if slices.ContainsFunc(ops, func(o shard.BatchOp) bool { return o.Kind == shard.KindDeleteAll && spanOf(&o).Contains([]byte(key)) }) {
 			expanded = append(expanded, shard.BatchOp{Kind: shard.KindDelete, Key: []byte(key)})
 		}

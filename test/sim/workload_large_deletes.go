@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -99,9 +100,14 @@ func (wc *workloadClient) randomLargeDelete(span shard.Span) shard.Command {
 		cmd.Then = append(cmd.Then, deleteAll(w.randomWideSpan()))
 	}
 	key := w.keys[l.rand.IntN(len(w.keys))]
+	put := shard.BatchOp{Kind: shard.KindPut, Key: key, Value: []byte(w.value(wc.id)), Lease: w.randomLease()}
 	if !slices.ContainsFunc(cmd.Then, func(o shard.BatchOp) bool { return spanOf(&o).Contains(key) }) {
-		put := shard.BatchOp{Kind: shard.KindPut, Key: key, Value: []byte(w.value(wc.id)), Lease: w.randomLease()}
 		cmd.Then = slices.Insert(cmd.Then, l.rand.IntN(2), put)
+	} else if w.cluster.checker.versions.active >= clusterversion.V16 { // as a transaction that replaces a table
+		for i := range cmd.Then {
+			cmd.Then[i].SkipsWritten = true
+		}
+		cmd.Then = slices.Insert(cmd.Then, 0, put)
 	}
 	if l.rand.IntN(3) == 0 {
 		cmd.Compares = slices.Insert(cmd.Compares, 0, wc.randomCompare(key))
