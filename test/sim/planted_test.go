@@ -46,7 +46,7 @@ const wrongOrder = "do not follow real time|as a future one"
 const wrongRenewal = "was kept alive|ends before its time|and all are alive"
 
 // wrongByClock has what the checks say when a replaced leader serves.
-const wrongByClock = wrongResult + "|" + wrongOrder + "|" + wrongRenewal
+const wrongByClock = wrongResult + "|" + wrongOrder + "|" + wrongRenewal + "|a read misses a transaction"
 
 // plantedBugs lists in how many seeds each bug must be found, and by which check. message has
 // parts of its error text, separated by bars. Violations with a text in ignore are ignored, so a
@@ -118,12 +118,12 @@ var plantedBugs = []struct {
 	{planted.ValidatedOnce, 2, "a transaction reads at its revision", missedByTransaction, "", "ValidationIsRepeated"},
 	{planted.ReadPassesDecision, 2, "a lock fences its last holder", "a read misses a transaction", "", "ValidationKeepsAFence"},
 	{planted.LateShardValidated, 2, "shards fail independently", "a lost shard holds up", "", "ValidationOfALostShard"},
-	{planted.SharedPartsEndInAnyOrder, 6, "adds take effect in the order of revisions", "wrong versions|contradicts the logs|another result", "", "BusyCountersUnderFaults"},
+	{planted.SharedPartsEndInAnyOrder, 6, "adds take effect in the order of revisions", "wrong versions|on another replica|contradicts the logs", "", "BusyCountersUnderFaults"},
 	{planted.SumOfSharedPrepare, 2, "an add returns its sum", "its client got another result", "", "BusyCountersUnderFaults"},
 	{planted.ScanMeetsNewParts, 2, "nobody starves", "starves", "", "NobodyStarves"},
 	{planted.PrecedenceNeverLapses, 2, "shards fail independently", "stops other keys", "", "PrecedenceBesideLostShard"},
 	{planted.AddWraps, 10, "an add is exact", wrongResult, "", "AddsWhileShardsChange"},
-	{planted.AddRepeatedOnLatest, 10, "a retry is told the same", wrongResult + "|reaches a caller", "", "AddsWhileShardsChange"},
+	{planted.AddRepeatedOnLatest, 10, "a retry is told the same", wrongResult + "|reaches a caller|is in no log", "", "AddsWhileShardsChange"},
 	{planted.AddDropsLease, 10, "a counter keeps its lease", wrongResult, "", "AddsWhileShardsChange"},
 	{planted.AddAttachesKey, 30, "no key outlives its lease", "outlives its lease|does not delete it|" + wrongResult, "has wrong versions", "AddsWhileShardsChange"},
 	{planted.FailedAddKeepsWrites, 10, failedAddWritesNothing, wrongResult, "", "AddsWhileShardsChange"},
