@@ -2,8 +2,8 @@ package replica
 
 // # The simple case
 //
-// A part holds its counters until its transaction is decided. So transfers between two busy counters in different shards
-// commit one at a time, with three log entries each, although one shard would take them all in one entry.
+// A part holds its counters until its transaction is decided. So transfers between two busy counters in different
+// shards commit one at a time, with three log entries each, although one shard would take them all in one entry.
 //
 // # The rule
 //
@@ -14,8 +14,9 @@ package replica
 // Invariant: the parts that hold a counter together are resolved in the order of their revisions.
 //
 // They have one anchor, so one log has all their decisions, and keeps each until its parts have ended. A resolve names
-// the newest earlier decision with a part at the same key, and is refused while that part exists. It is sent again after
-// the next one that succeeds. The answer to a KindFence names none, so it ends such a part only if there is no decision.
+// the newest earlier decision with a part at the same key, and is refused while that part exists. It is sent again
+// after the next one that succeeds. The answer to a KindFence names none, so it ends such a part only if there is no
+// decision.
 //
 // # What breaks
 //

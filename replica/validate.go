@@ -27,11 +27,11 @@ package replica
 // revision 11, and then reads the data. A part would have held the lock until the data was written. Without one, the
 // read could return the old data, and the former holder of the lock would write after it.
 //
-// Invariant: a decision at R takes effect only if every read of its keys waits for it that arrives after a revision
+// Invariant: if a decision takes effect at R, then a read of its keys sees it if the read arrives after a revision
 // above R was allocated.
 //
 //   - In other shards its parts see to that. In the anchor's shard, a read of the latest state waits from the moment
-//     at which the leader knows R. It also waits for the writes ahead of the decision, which that may read.
+//     at which the leader knows R. It also waits for the writes ahead of the decision, which may read them.
 //   - A read must not wait for the meta shard. If it arrives while the batch does, it goes on, and the batch's
 //     transactions give up their revisions.
 //   - No revision above R may be older than the request for R. A deposed oracle would break that (arrival.go), so the
@@ -46,8 +46,8 @@ package replica
 //   - A validation waits for no write and no part, because such waits would form chains and circles across shards. It
 //     is refused if one of its keys may still be written below R (written_keys.go).
 //   - After a refusal, an error or Closer.patience, the transaction gives up R and prepares these shards after all. So
-//     it does if resolves make its revision stale twice. A shard that was late, or had a wide range to read, is prepared
-//     by all transactions of the node for a while (lateShards).
+//     it does if resolves make its revision stale twice. A shard that was late, or had a wide range to read, is
+//     prepared by all transactions of the node for a while (lateShards).
 //   - Between sites nothing is validated, because batches follow each other there within a fraction of a round trip.
 
 import (
