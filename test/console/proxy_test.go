@@ -38,6 +38,10 @@ func (c *cluster) startProxy(t *testing.T, path string) *proxy {
 			http.Error(w, "<h1>Bad Gateway</h1>", http.StatusBadGateway)
 			return
 		}
+		// Otherwise the response closes the request's body, and the proxy breaks a stream that it is still sending.
+		if err := http.NewResponseController(w).EnableFullDuplex(); err != nil {
+			t.Error(err)
+		}
 		forward.ServeHTTP(w, r)
 	})))
 	t.Cleanup(p.Close)
