@@ -94,8 +94,10 @@ func TestLeaseIsSearchedUnlessAllPutsNameTheirKeys(t *testing.T) {
 			return id
 		},
 		"many puts of one key": func(w *world, id shard.LeaseID) shard.LeaseID {
-			if w.name(id, "a") || w.name(id, "a") || !w.name(id, "a") {
-				t.Error("the third put of a key should be the last that asks")
+			for put := 1; put <= 3; put++ {
+				if mayRemember := w.name(id, "a"); mayRemember != (put == 3) {
+					t.Errorf("after put %d a node may remember the lease: %t", put, mayRemember)
+				}
 			}
 			return id
 		},
