@@ -14,3 +14,16 @@ func FuzzDecodeAssignment(f *testing.F) {
 		}
 	})
 }
+
+func FuzzDecodeDeposit(f *testing.F) {
+	f.Add(Deposit{Revision: 7, Read: true}.Encode())
+	f.Fuzz(func(t *testing.T, b []byte) {
+		d, err := DecodeDeposit(b)
+		if err != nil {
+			return
+		}
+		if again, err := DecodeDeposit(d.Encode()); err != nil || again != d || d.Revision == 0 {
+			t.Errorf("%+v has become %+v, %v", d, again, err)
+		}
+	})
+}
