@@ -21,6 +21,7 @@ type flood struct {
 	conn     *grpc.ClientConn
 	rejected atomic.Int64
 	served   atomic.Int64 // after the first rejection
+	answered atomic.Bool  // a call has succeeded since the test has last looked
 }
 
 // write repeats a transaction that costs the node far more than the test, until ctx ends.
@@ -36,8 +37,11 @@ func (f *flood) write(ctx context.Context, writer int) {
 		case errors.Is(err, rpctypes.ErrGRPCRequestTooManyRequests):
 			f.rejected.Add(1)
 			<-call.Done() // otherwise rejected calls would use up the machine
-		case err == nil && f.rejected.Load() > 0:
-			f.served.Add(1)
+		case err == nil:
+			f.answered.Store(true)
+			if f.rejected.Load() > 0 {
+				f.served.Add(1)
+			}
 		}
 		cancel()
 	}
@@ -69,7 +73,8 @@ func TestFloodIsRejectedInPart(t *testing.T) {
 	writers, complete := 0, false
 	var byWindow float64 // a full memory budget rejects calls too, with the same error
 	for ; !complete && flooding.Err() == nil; time.Sleep(100 * time.Millisecond) {
-		if byWindow < enough && writers < writersMax {
+		// On a machine that stalls, more writers would only keep each other from sending their calls in time.
+		if answered := f.answered.Swap(false); (answered || writers == 0) && byWindow < enough && writers < writersMax {
 			for writer := writers; writer < writers+writersPerStep; writer++ {
 				calls.Go(func() { f.write(flooding, writer) })
 			}
