@@ -343,3 +343,17 @@ func TestCarriesALongBatchWhole(t *testing.T) {
 	h.expect(chain, h.read(revision-1))
 	h.expect(chain, h.read(revision))
 }
+
+func TestCarriesAppends(t *testing.T) {
+	cputest.Long(t)
+	t.Parallel()
+	h := newHarness(t, clustertest.Config{Shards: 4})
+	appends := client.BatchRequest{Then: []client.BatchOp{client.AppendOp([]byte("o/"), nil, []byte("v")),
+		client.AppendOp([]byte("\xf0o/"), nil, []byte("w"))}}
+	must(h.client.Batch(h.ctx, appends)) // for the full copy
+	h.start()
+	h.awaitRestorable()
+	revision := must(h.client.Batch(h.ctx, appends)).Revision
+	h.write(1)
+	h.expect(h.awaitRestorable().Chain, h.read(revision))
+}

@@ -87,15 +87,17 @@ func Unchanged(start, end []byte, since Revision) Compare {
 	return Compare{Key: start, end: end, isRange: true, If: Condition{kind: shard.CompareUnchanged, revision: since}}
 }
 
-// BatchOp is one operation of a batch. PutOp, AddOp, DeleteOp, GetOp, ScanOp, DeleteRangeOp and DeleteAllOp return
-// one.
+// BatchOp is one operation of a batch. PutOp, AddOp, AppendOp, DeleteOp, GetOp, ScanOp, DeleteRangeOp and
+// DeleteAllOp return one.
 type BatchOp struct {
 	Kind  shard.Kind // set by the function that has returned the operation
-	Key   []byte     // of a range its start
+	Key   []byte     // of a range its start; of an append its prefix
 	End   []byte     // of a range; empty bounds: unbounded
-	Value []byte     // of a put
-	Lease LeaseID    // of a put or an add; see WithLease
+	Value []byte     // of a put or an append
+	Lease LeaseID    // of a put, an add or an append; see WithLease
 	Delta int64      // of an add
+
+	Suffix []byte // of an append
 
 	// NextRevision is for Kiloraft's restores and imports, and may change in any release. It gives a put or a delete, and
 	// those after it, the revision that follows the one of the operation before. Such a batch has only puts and deletes,
@@ -107,7 +109,7 @@ type BatchOp struct {
 	Reverse  bool // from End down to Key
 	KeysOnly bool // rows without values
 
-	ttl          time.Duration // of a put or an add in a Tx, whose commit gets the lease
+	ttl          time.Duration // of a write in a Tx, whose commit gets the lease
 	skipsWritten bool          // see shard.BatchOp
 }
 
@@ -175,7 +177,7 @@ type BatchResult struct {
 type OpResult struct {
 	// KeyValue is what a get has found, and has Revision 0 if the key has no value. After a write it
 	// has the operation's key, and the revision of the batch; 0 if a range had no key. After an add it is
-	// what a get would find.
+	// what a get would find, and after an append it has the stamped key.
 	KeyValue
 	Sum     int64      // of an add
 	Rows    []KeyValue // of a scan
@@ -259,7 +261,7 @@ func (c *Client) batch(ctx context.Context, b *BatchRequest, o callOptions) (res
 
 // smallBatch sends a batch as it is.
 func (c *Client) smallBatch(ctx context.Context, b *BatchRequest, o callOptions) (BatchResult, error) {
-	cmd, err := b.command(c.keys)
+	cmd, err := b.command(c.keys, c.stampFloor(o))
 	if err != nil {
 		return BatchResult{}, err
 	}
@@ -294,6 +296,7 @@ func (c *Client) smallBatch(ctx context.Context, b *BatchRequest, o callOptions)
 			out.Results[i].Rows = append(out.Results[i].Rows, c.keys.keyValue(&row))
 		}
 	}
+	setStampedKeys(out.Results, executed, res.Revision)
 	return out, nil
 }
 
@@ -309,8 +312,8 @@ func (b *BatchRequest) isLong() bool {
 	return len(b.Compares)+len(b.Then)+len(b.Else) > shard.BatchOpsMax
 }
 
-// command returns the command of a batch, with full keys.
-func (b *BatchRequest) command(keys *namespace) (*shard.Command, error) {
+// command returns the command of a batch, with full keys. floor is that of its appends.
+func (b *BatchRequest) command(keys *namespace, floor Revision) (*shard.Command, error) {
 	arena := make([]byte, 0, b.keyBytes(len(keys.prefix)))
 	var refused error // the first key that is empty or too long
 	fullKey := func(keys *namespace, key []byte) []byte {
@@ -337,7 +340,7 @@ func (b *BatchRequest) command(keys *namespace) (*shard.Command, error) {
 		cmd.Compares = append(cmd.Compares, compare)
 	}
 	for i, ops := range [...][]BatchOp{b.Then, b.Else} {
-		list, offset := make([]shard.BatchOp, 0, len(ops)), uint16(0)
+		list, offset, appends := make([]shard.BatchOp, 0, len(ops)), uint16(0), 0
 		for i := range ops {
 			o := &ops[i]
 			op := shard.BatchOp{Kind: o.Kind, Value: o.Value, Lease: o.Lease, Reverse: o.Reverse, KeysOnly: o.KeysOnly}
@@ -345,7 +348,8 @@ func (b *BatchRequest) command(keys *namespace) (*shard.Command, error) {
 				offset++
 			}
 			op.Delta, op.Offset, op.SkipsWritten = o.Delta, offset, o.skipsWritten
-			if o.Kind == shard.KindScan || o.Kind == shard.KindDeleteRange || o.Kind == shard.KindDeleteAll {
+			switch o.Kind {
+			case shard.KindScan, shard.KindDeleteRange, shard.KindDeleteAll:
 				if o.Limit < 0 {
 					return nil, &shard.InvalidError{Field: "limit", Reason: "of a scan in a batch is negative"}
 				}
@@ -354,7 +358,14 @@ func (b *BatchRequest) command(keys *namespace) (*shard.Command, error) {
 					return nil, err
 				}
 				op.Key, op.End, op.Limit = span.Start, span.End, uint64(o.Limit)
-			} else {
+			case shard.KindAppend:
+				if err := shard.CheckStampedKey(keys.prefixBytes()+len(o.Key), len(o.Suffix)); err != nil {
+					return nil, err
+				}
+				op = shard.NewAppend(slices.Concat(keys.prefix, o.Key), o.Suffix, appends, floor)
+				op.Value, op.Lease, op.Offset = o.Value, o.Lease, offset
+				appends++
+			default:
 				op.Key = fullKey(keys, o.Key)
 			}
 			list = append(list, op)

@@ -41,7 +41,7 @@ func (c *Client) enlarge(ctx context.Context, b *BatchRequest, o callOptions, re
 
 // largeBatch carries out a batch in its large form. If only the answer fails, the result has the revision.
 func (c *Client) largeBatch(ctx context.Context, b *BatchRequest, o callOptions) (BatchResult, error) {
-	cmd, err := b.largeCommand(c.keys)
+	cmd, err := b.largeCommand(c.keys, c.stampFloor(o))
 	if err == nil && !b.noResults {
 		err = c.rehearse(ctx, b)
 	}
@@ -68,6 +68,7 @@ func (c *Client) largeBatch(ctx context.Context, b *BatchRequest, o callOptions)
 	if out.Results, err = list.run(executed); err != nil {
 		return out, fmt.Errorf("%w: it was carried out at revision %d, but its results could not be read: %v", ErrUndetermined, res.Revision, err)
 	}
+	setStampedKeys(out.Results, executed, res.Revision)
 	if !list.wrote {
 		out.Revision = 0
 	}
@@ -75,8 +76,8 @@ func (c *Client) largeBatch(ctx context.Context, b *BatchRequest, o callOptions)
 }
 
 // largeCommand returns the command of the large form. The limits of a batch hold for all its operations, also for the reads.
-func (b *BatchRequest) largeCommand(keys *namespace) (*shard.Command, error) {
-	cmd, err := b.command(keys)
+func (b *BatchRequest) largeCommand(keys *namespace, floor Revision) (*shard.Command, error) {
+	cmd, err := b.command(keys, floor)
 	if err != nil {
 		return nil, err
 	}
@@ -161,6 +162,8 @@ func (l *listReader) run(ops []BatchOp) (results []OpResult, err error) {
 			err = l.deleteRange(o.Key, append(slices.Clip(o.Key), 0), res)
 		case shard.KindAdd:
 			err = l.add(o, res)
+		case shard.KindAppend:
+			res.Revision, l.wrote = l.revision(), true
 		default:
 			write := *o
 			write.Lease = cmp.Or(o.Lease, l.lease)

@@ -73,7 +73,7 @@ func (c *Client) write(ctx context.Context, x *call, cmd *shard.Command, o callO
 	return c.do(ctx, x, cmd, &routing)
 }
 
-// attach gives the puts and adds of a command a lease. The check of a delete refuses it.
+// attach gives the puts, adds and appends of a command a lease. The check of a delete refuses it.
 func attach(cmd *shard.Command, lease LeaseID) {
 	if cmd.Kind != shard.KindBatch {
 		cmd.Lease = lease

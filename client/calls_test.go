@@ -71,6 +71,10 @@ var everyCall = []struct {
 		_, _, err := s.Add(ctx, keyK, 1)
 		return err
 	}},
+	{"Append", func(ctx context.Context, s *subject) error {
+		_, _, err := s.Append(ctx, keyK, nil, nil)
+		return err
+	}},
 	{"MultiGet", func(ctx context.Context, s *subject) error {
 		_, keys := s.manyPairs()
 		return errorOf(s.MultiGet(ctx, keys))
@@ -181,7 +185,7 @@ func TestEveryCallHasACase(t *testing.T) {
 		others string // the methods that make no request, or that wait for events
 	}{
 		"":         {new(client.Client), "Begin Close Cluster Router WithPrefix"},
-		"Tx.":      {new(client.Tx), "Add Attempt ClearRange Delete Guard Put ReadOnly Rollback SetMaxAttempts"},
+		"Tx.":      {new(client.Tx), "Add Append Attempt ClearRange Delete Guard Put ReadOnly Rollback SetMaxAttempts"},
 		"Session.": {new(client.Session), "Client Done Err Lease"},
 		"Lock.":    {new(client.Lock), "Done Err Guard Revision"},
 		"Watcher.": {new(client.Watcher), "Check Close From Next NextFunc RequestProgressTo"},

@@ -43,6 +43,8 @@
 //
 // Begin, Tx.Commit and Tx.Rollback are the single steps of that loop.
 //
+// Append and Tx.Append write keys that sort in the order of their commits, for outboxes and change logs.
+//
 // A program that must know the outcome of a write after a restart of its own chooses the
 // operation itself (WithOperation).
 //

@@ -154,7 +154,7 @@ func (n *namespace) batchRefusal(b *BatchRequest, refusal error) error {
 	if n == allKeys {
 		return refusal
 	}
-	_, err := b.largeCommand(allKeys) // it checks a batch of either form
+	_, err := b.largeCommand(allKeys, 0) // it checks a batch of either form
 	return cmp.Or(err, refusal)
 }
 

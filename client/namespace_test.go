@@ -126,6 +126,11 @@ var namespaceCalls = []struct {
 		old := must(n.GetAt(n.ctx, []byte("c"), must(n.Revision(n.ctx))))
 		return results{namesOf(kv), string(kv.Value), namesOf(old), namesOf(found...), string(found[1].Value)}
 	}},
+	{"Append", "true true", func(n *inNamespace) results {
+		key, revision, err := n.Append(n.ctx, []byte("z/"), nil, nil)
+		check(err)
+		return results{bytes.Equal(key, client.StampedKey([]byte("z/"), revision, 0, nil)), slices.Contains(n.stored(), string(key))}
+	}},
 	{"Put MultiPut Delete CompareAndSwap", "[] true [b/1 c d e f g]", func(n *inNamespace) results {
 		must(n.Put(n.ctx, []byte("d"), nil))
 		must(n.Put(n.ctx, []byte("e"), nil, client.WithTTL(time.Hour)))

@@ -39,7 +39,11 @@ type Tx struct {
 	guards      []Compare  // each names its namespace
 
 	writes     writeBuffer
-	valueBytes int // of writes
+	appends    []BatchOp
+	valueBytes int // of writes and appends
+
+	stamps         ordered.Spans // see pendingStamps
+	stampedAppends int           // that stamps has
 
 	hidden  ordered.Spans // in which no row of the snapshot is visible (tx_merge.go)
 	deleted ordered.Spans // that are deleted whole; writes within them came later
@@ -117,6 +121,10 @@ func (tx *Tx) Revision() (_ Revision, err error) {
 	if err := tx.check("revision", nil); err != nil {
 		return 0, err
 	}
+	return tx.fixSnapshot()
+}
+
+func (tx *Tx) fixSnapshot() (Revision, error) {
 	if tx.snapshot == 0 {
 		newest, err := tx.c.Revision(tx.ctx)
 		if err != nil {

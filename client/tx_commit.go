@@ -58,13 +58,16 @@ func (tx *Tx) keyOf(err error) []byte {
 	if writes := tx.writes.within(nil, nil); len(writes) > 0 {
 		return writes[0].Key
 	}
+	if len(tx.appends) > 0 {
+		return tx.appends[0].Key
+	}
 	return nil
 }
 
 // sendWithTTLs is writeWithTTL for the writes of the transaction, each of which may have a TTL of its own.
 func (tx *Tx) sendWithTTLs(b *BatchRequest) (BatchResult, error) {
 	for attempt := 1; ; attempt++ {
-		b.Then = tx.writes.within(nil, nil)
+		b.Then = append(tx.writes.within(nil, nil), tx.appends...)
 		leases := map[*sharedLease]bool{}
 		for i := range b.Then {
 			if w := &b.Then[i]; w.ttl != 0 {

@@ -58,6 +58,13 @@ func (tx *Tx) ClearRange(start, end []byte) error {
 	if err != nil {
 		return tx.fail(&OpError{Op: "clear range", Key: start, Err: err})
 	}
+	stamps, err := tx.pendingStamps()
+	if err != nil {
+		return err
+	}
+	if err := tx.checkStamps("clear range", span, &stamps); err != nil {
+		return err
+	}
 	if !isEmpty(span) {
 		tx.cleared = true
 		tx.deleteSpan(span)
@@ -75,20 +82,21 @@ func (tx *Tx) nameDelete(key []byte) {
 	}
 }
 
-// send sends a batch, which has the writes of single keys, with the deleted spans. The keys of the deleted spans are named as long as a batch takes
-// that: later writes may cut a span into more pieces than it has keys. But a batch that is not long is preferred.
+// send sends a batch, which has the writes of single keys and then the appends, with the deleted spans between them.
+// The keys of the deleted spans are named as long as a batch takes that: later writes may cut a span into more pieces
+// than it has keys. But a batch that is not long is preferred.
 func (tx *Tx) send(b *BatchRequest) (BatchResult, error) {
 	o := callOptions{operation: tx.operation}
 	if tx.deleted.IsEmpty() {
 		return tx.c.batch(tx.ctx, b, o)
 	}
+	writes, appends := slices.Clip(b.Then[:tx.writes.len()]), b.Then[tx.writes.len():]
+	b.Then = append(tx.withDeletedSpans(writes), appends...)
 	if o.operation != nil { // every repetition needs the same form (Client.enlarge), and only this one takes any size
-		b.Then = tx.withDeletedSpans(b.Then)
 		return tx.c.largeBatch(tx.ctx, b, o)
 	}
 	named := *b
-	named.Then = tx.withNamedDeletes(slices.Clone(b.Then))
-	b.Then = tx.withDeletedSpans(b.Then)
+	named.Then = append(tx.withNamedDeletes(writes), appends...)
 	if !tx.cleared && len(tx.namedDeletes) <= shard.BatchListMax && (!named.isLong() || b.isLong()) {
 		if res, err := tx.c.batch(tx.ctx, &named, o); shard.RefusedInput(err) != shard.InputBatch {
 			return res, err

@@ -5,6 +5,7 @@ import (
 	"iter"
 
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/ordered"
 )
 
 // Scan returns the rows of a range, as Client.Scan does. Only the part that was read can conflict: up to
@@ -35,7 +36,11 @@ func (tx *Tx) observedScan(name string, o ScanOptions, conflicts bool) iter.Seq2
 
 func (tx *Tx) scan(o ScanOptions, conflicts bool) iter.Seq2[KeyValue, error] {
 	return func(yield func(KeyValue, error) bool) {
+		var stamps ordered.Spans
 		span, err := tx.beginScan(&o)
+		if err == nil && len(tx.appends) > 0 {
+			stamps, err = tx.pendingStamps()
+		}
 		if err != nil {
 			yield(KeyValue{}, err)
 			return
@@ -67,6 +72,10 @@ func (tx *Tx) scan(o ScanOptions, conflicts bool) iter.Seq2[KeyValue, error] {
 			} else {
 				seen.End = append(shard.UserKey(kv.Key), 0)
 			}
+			if err := tx.checkStamps("scan", *seen, &stamps); err != nil {
+				yield(KeyValue{}, err)
+				return
+			}
 			if rows++; !yield(kv, nil) || rows == o.Limit {
 				return
 			}
@@ -76,6 +85,9 @@ func (tx *Tx) scan(o ScanOptions, conflicts bool) iter.Seq2[KeyValue, error] {
 			}
 		}
 		*seen = span
+		if err := tx.checkStamps("scan", span, &stamps); err != nil {
+			yield(KeyValue{}, err)
+		}
 	}
 }
 

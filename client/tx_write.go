@@ -21,7 +21,7 @@ func (tx *Tx) Put(key, value []byte, opts ...CallOption) error {
 	return tx.write("put", w)
 }
 
-// withExpiry returns a put or an add with the lease or the TTL of its options.
+// withExpiry returns a put, an add or an append with the lease or the TTL of its options.
 func withExpiry(w BatchOp, opts []CallOption) (BatchOp, error) {
 	o, err := collectOptions(takesLease|takesTTL, opts)
 	w.Lease = o.lease
@@ -95,33 +95,41 @@ func (tx *Tx) write(op string, w BatchOp) error {
 	return nil
 }
 
-// buffer copies a write. It refuses what the commit could not write, so that a function that never ends
-// needs no more memory than a batch may have.
+// buffer copies the write of a key.
 func (tx *Tx) buffer(w BatchOp) error {
-	if tx.readOnly {
-		return errReadOnly
+	if err := tx.checkWrite(&w); err != nil {
+		return err
 	}
 	fullKey, err := tx.c.keys.fullKey(w.Key)
 	if err != nil {
 		return err
 	}
-	if err := shard.CheckValue(w.Value); err != nil {
-		return err
-	}
-	if w.ttl != 0 {
-		if err := (&callOptions{ttl: new(w.ttl), operation: tx.operation}).checkTTL(); err != nil {
-			return err
-		}
-	}
 	w.Key, w.Value = tx.c.keys.userKey(fullKey), bytes.Clone(w.Value)
 	replaced, _ := tx.writes.get(w.Key)
 	tx.valueBytes += len(w.Value) - len(replaced.Value)
 	tx.writes.set(w)
+	return tx.checkSize()
+}
+
+// checkWrite checks all of a write but its key.
+func (tx *Tx) checkWrite(w *BatchOp) error {
+	if tx.readOnly {
+		return errReadOnly
+	}
+	if err := shard.CheckValue(w.Value); err != nil || w.ttl == 0 {
+		return err
+	}
+	return (&callOptions{ttl: new(w.ttl), operation: tx.operation}).checkTTL()
+}
+
+// checkSize refuses what the commit could not write, so that a function that never ends needs no more memory than a
+// batch may have.
+func (tx *Tx) checkSize() error {
 	tooMany := func(limit int, unit string) error {
 		return &InvalidError{Field: "transaction", Reason: fmt.Sprintf("writes more than %s %s", words.Count(limit), unit)}
 	}
 	switch {
-	case tx.writes.len() > shard.BatchListMax:
+	case tx.writes.len()+len(tx.appends) > shard.BatchListMax:
 		return tooMany(shard.BatchListMax, "keys")
 	case tx.valueBytes > shard.RequestBytesMax:
 		return tooMany(shard.RequestBytesMax, "bytes")
@@ -129,7 +137,7 @@ func (tx *Tx) buffer(w BatchOp) error {
 	return nil
 }
 
-func (tx *Tx) hasWritten() bool { return tx.writes.len() > 0 || !tx.deleted.IsEmpty() }
+func (tx *Tx) hasWritten() bool { return tx.writes.len()+len(tx.appends) > 0 || !tx.deleted.IsEmpty() }
 
 // isReplaced reports whether the transaction has made the stored value of a key irrelevant.
 func (tx *Tx) isReplaced(key []byte) bool {

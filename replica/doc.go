@@ -79,7 +79,7 @@
 // A batch whose keys lie in several shards is coordinated by the leader of one of them. The comment of
 // transaction.go explains the protocol. A batch that can only read is read at one revision, without locks
 // (evaluate.go). A shard that a transaction only reads gets no log entry (validate.go), and parts that only add may share
-// their counters (shared_counters.go).
+// their counters (shared_counters.go). Appends are ranges until they are applied (shard/append.go, future_stamps.go).
 //
 // The leader screens the compares of a batch before it holds a key or takes a revision (screen.go). Transactions that
 // contend for keys across shards wait for each other at their coordinators (claims.go). Transactions starve no

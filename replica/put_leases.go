@@ -44,7 +44,7 @@ func (s *Store) newPutLeases(q *shard.Request, c *shard.Command) *putLeases {
 	for _, ops := range [...][]shard.BatchOp{c.Then, c.Else} {
 		for i := range ops {
 			if o := &ops[i]; o.StoresValue() && o.Lease != 0 {
-				l.keys = append(l.keys, shard.LeasedKey{Lease: o.Lease, Key: o.Key})
+				l.keys = append(l.keys, shard.LeasedKey{Lease: o.Lease, Key: o.Key, End: o.End})
 			}
 		}
 	}
@@ -55,7 +55,8 @@ func (s *Store) newPutLeases(q *shard.Request, c *shard.Command) *putLeases {
 const unaskedKeysMax = 16
 
 // namesKeys reports whether the questions of a write name its keys. The lessor needs them to check rights. It also
-// looks for the keys of a small lease only under these names, so a name must be exactly the key that is stored.
+// looks for the keys of a small lease only under these names, so a name must be exactly the key that is stored, or a
+// range that contains it.
 func (s *Store) namesKeys(q *shard.Request, l *putLeases) bool {
 	// The sender may have heard before this node of the cluster version, or that authentication is enabled.
 	if q.User != "" || s.cfg.ChecksLeaseRights() {

@@ -30,6 +30,9 @@ import (
 // A range that is deleted counts whole, and not only the keys that are removed, because a later attempt
 // looks in all of it for what earlier ones wrote. And the leader refuses a wide range instead of
 // narrowing it: with the unchanged range a later attempt finds exactly what an earlier one did.
+//
+// The range of an append counts only for a later attempt. The same walk looks for stamps from the future
+// (future_stamps.go).
 func (w *write) checkWidth(c *shard.Command) {
 	own := *c
 	if t := c.Transaction; t != nil {
@@ -50,11 +53,15 @@ func (w *write) checkWidth(c *shard.Command) {
 			w.finish(shard.Response{Err: shard.ErrUnavailable})
 		case k.left < 0:
 			w.finish(shard.Response{Err: refusal})
+		case k.futureStamp != 0:
+			w.checkFutureStamp(&own, k.futureStamp)
 		default:
 			w.enter()
 		}
 	})
 }
+
+func needsWidthCheck(c *shard.Command) bool { return c.HasRanges() || c.HasAppend() }
 
 // isSoleDelete reports whether a first attempt does nothing but delete a range. The state machine would refuse it beyond
 // DeleteRangeMax keys, so the leader does: a large delete begins with that refusal, and should not walk its keys for it.
@@ -110,6 +117,8 @@ type widthCheck struct {
 	view  view                 // of the current step
 	left  int                  // versions; below 0: the ranges are too wide
 	err   error
+
+	futureStamp shard.Revision // see planStamps
 }
 
 // step reads until a range needs another page, and reports whether the check is over.
@@ -151,7 +160,8 @@ func (k *widthCheck) plan(c *shard.Command) {
 		}
 	}
 	for _, ops := range [...][]shard.BatchOp{c.Then, c.Else} {
-		var deleted ordered.Spans
+		k.planStamps(ops)
+		var deleted, appended ordered.Spans
 		// A short list passes few keys that it has deleted, so these do not count.
 		countsDeleted := len(ops) > shard.BatchOpsMax
 		for i := range ops {
@@ -163,6 +173,10 @@ func (k *widthCheck) plan(c *shard.Command) {
 			}
 			switch o := &ops[i]; {
 			case o.End == nil || o.Kind == shard.KindDeleteAll:
+			case o.Kind == shard.KindAppend:
+				if c.Retry {
+					appended.Add(shard.Span{Start: o.Key, End: o.End})
+				}
 			case o.IsWrite():
 				k.planWalk(shard.Span{Start: o.Key, End: o.End}, written)
 			case o.Limit == 0:
@@ -170,6 +184,9 @@ func (k *widthCheck) plan(c *shard.Command) {
 			default:
 				k.planScan(o, &deleted)
 			}
+		}
+		for span := range appended.All() {
+			k.planWalk(span, written)
 		}
 	}
 }

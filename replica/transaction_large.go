@@ -21,7 +21,7 @@ var errDecisionTooLarge = shard.InputBatch.Invalidf("has keys in so many shards 
 // shardsMax returns in how many shards a batch may lie, unless it is large. Only operations on ranges have a bound: each
 // shard may answer a scan with a full page, and the refusal of a delete makes its client send a large batch.
 func shardsMax(batch *shard.Command) int {
-	onRange := func(o shard.BatchOp) bool { return o.End != nil }
+	onRange := func(o shard.BatchOp) bool { return o.IsOnRange() }
 	if slices.ContainsFunc(batch.Then, onRange) || slices.ContainsFunc(batch.Else, onRange) {
 		return shard.TransactionShardsMax
 	}

@@ -46,7 +46,7 @@ func (w *write) checkPuts(v view, c *shard.Command, fullNode shard.NodeID) error
 	span := w.r.descriptor.Load().Span
 	for _, ops := range [...][]shard.BatchOp{c.Then, c.Else} {
 		for _, o := range ops {
-			if !o.StoresValue() || !span.Contains(o.Key) {
+			if !o.StoresValue() || !shard.KeyRange(span).Overlaps(shard.KeyRange{Start: o.Key, End: o.End}) {
 				continue
 			}
 			if err := w.checkPut(v, &o, fullNode); err != nil {
@@ -57,7 +57,7 @@ func (w *write) checkPuts(v view, c *shard.Command, fullNode shard.NodeID) error
 	return nil
 }
 
-// checkPut checks a put, or an add as the put of its sum.
+// checkPut checks a put, an add as the put of its sum, or an append as that of a new key.
 func (w *write) checkPut(v view, o *shard.BatchOp, fullNode shard.NodeID) error {
 	s, key, value := w.r.store, o.Key, o.Value
 	old, found, err := v.Row(key, shard.MaxRevision)
@@ -67,6 +67,7 @@ func (w *write) checkPut(v view, o *shard.BatchOp, fullNode shard.NodeID) error 
 		}
 		return shard.ErrUnavailable
 	}
+	found = found && o.Kind != shard.KindAppend
 	if o.Kind == shard.KindAdd {
 		sum, _ := shard.AddToCounter(key, old.Value, found, o.Delta) // the log decides whether it fails
 		value = shard.FormatCounter(sum)

@@ -51,7 +51,11 @@ func walkList(list []shard.BatchOp, branch auth.Branch, visit func(auth.Operatio
 		} else if o.IsWrite() {
 			access = auth.Write
 		}
-		visit(onKeys(access, o.Key, o.End, len(o.Value)).In(branch))
+		visited := onKeys(access, o.Key, o.End, len(o.Value))
+		if o.Kind == shard.KindAppend {
+			visited.ValueBytes = len(o.Key) + len(o.Suffix) + len(o.Value)
+		}
+		visit(visited.In(branch))
 	}
 }
 

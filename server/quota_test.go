@@ -299,9 +299,11 @@ func (x *limitsTest) addsArePuts(t *testing.T) {
 		t.Errorf("the watch gets %v", got)
 	}
 	create := client.AddOp([]byte("full/new"), 1)
-	for _, ops := range [][]client.BatchOp{{create}, {client.AddOp([]byte("a/n"), 1), create}} {
+	appended := client.AppendOp([]byte("full/"), nil, nil)
+	for _, ops := range [][]client.BatchOp{{create}, {client.AddOp([]byte("a/n"), 1), create}, {appended},
+		{client.AddOp([]byte("a/n"), 1), appended}} {
 		if _, err := x.native.Batch(x.ctx, client.BatchRequest{Then: ops}); !errors.As(err, new(*client.QuotaError)) {
-			t.Errorf("a new counter in a batch of %d: %v", len(ops), err)
+			t.Errorf("a new key in %+v: %v", ops, err)
 		}
 	}
 	if err := x.put("full/0", "v"); err != nil {

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"sort"
 
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/internal/words"
@@ -36,16 +37,22 @@ type Compare struct {
 
 // BatchOp is one operation of a batch. It sees what the operations before it have done.
 type BatchOp struct {
-	Kind Kind // KindPut, KindAdd, KindGet or a kind of delete; for a range KindScan, KindDeleteRange or KindDeleteAll
+	// Kind is KindPut, KindAdd, KindGet or a kind of delete; for a range KindScan, KindDeleteRange, KindDeleteAll or
+	// KindAppend.
+	Kind Kind
 	// Offset is how far the revision of a put or a delete is above the batch's first one (ordered_batch.go).
 	Offset uint16
 
+	// For KindAppend; see NewAppend:
+	PrefixBytes, Position uint16
+	Suffix                []byte
+
 	Key   []byte // full key; the start of a range
 	End   []byte // of a range
-	Value []byte // KindPut
+	Value []byte // KindPut, KindAppend
 	Delta int64  // KindAdd
 
-	Lease    LeaseID  // KindPut, KindAdd, KindDeleteLeased, KindDeleteAll
+	Lease    LeaseID  // KindPut, KindAdd, KindAppend, KindDeleteLeased, KindDeleteAll
 	Revision Revision // KindDeleteLeased, KindDeleteAll
 
 	// For KindScan:
@@ -63,7 +70,12 @@ type BatchOp struct {
 func (o *BatchOp) IsWrite() bool { return o.Kind != KindGet && o.Kind != KindScan }
 
 // StoresValue reports whether the operation gives its key a value.
-func (o *BatchOp) StoresValue() bool { return o.Kind == KindPut || o.Kind == KindAdd }
+func (o *BatchOp) StoresValue() bool {
+	return o.Kind == KindPut || o.Kind == KindAdd || o.Kind == KindAppend
+}
+
+// IsOnRange reports whether the operation reads or deletes the keys of a range. An append only writes one of them.
+func (o *BatchOp) IsOnRange() bool { return o.End != nil && o.Kind != KindAppend }
 
 // keys returns the keys that the operation is about.
 func (o *BatchOp) keys() KeyRange { return KeyRange{o.Key, o.End} }
@@ -84,6 +96,12 @@ func (r KeyRange) startsBefore(o KeyRange) bool {
 
 // Overlaps reports whether r and o share a key. Neither is empty.
 func (r KeyRange) Overlaps(o KeyRange) bool { return r.startsBefore(o) && o.startsBefore(r) }
+
+// overlapsAny reports whether r shares a key with some ranges, which are in order and do not overlap.
+func (r KeyRange) overlapsAny(sorted []KeyRange) bool {
+	i := sort.Search(len(sorted), func(i int) bool { return r.startsBefore(sorted[i]) })
+	return i < len(sorted) && sorted[i].startsBefore(r)
+}
 
 // within reports whether all of r lies in s.
 func (r KeyRange) within(s Span) bool {
@@ -151,6 +169,9 @@ func appendBatchOp(b []byte, o *BatchOp) []byte {
 		b = codec.AppendUvarints(b, uint64(o.Delta))
 	case opAddWithLease:
 		b = codec.AppendUvarints(b, uint64(o.Delta), uint64(o.Lease))
+	case KindAppend:
+		b = codec.AppendBytes(codec.AppendBytes(codec.AppendBytes(b, o.End), o.Suffix), o.Value)
+		b = codec.AppendUvarints(b, uint64(o.PrefixBytes), uint64(o.Position), uint64(o.Lease))
 	case KindDeleteLeased:
 		b = codec.AppendUvarints(b, uint64(o.Lease), uint64(o.Revision))
 	case KindDeleteRange:
@@ -226,6 +247,14 @@ func (r *reader) batchOps(n uint64) []BatchOp {
 			if o.Kind, o.Delta, o.Lease = KindAdd, int64(r.Uvarint()), r.lease(); o.Lease == 0 {
 				r.Fail("an add with lease 0")
 			}
+		case KindAppend:
+			o.End, o.Suffix, o.Value = r.Bytes(), r.Bytes(), r.Bytes()
+			prefix, position := r.Uvarint(), r.Uvarint()
+			if prefix > uint64(min(len(o.Key), KeyBytesMax)) || position >= BatchListMax {
+				r.Fail("append %d with a prefix of %d bytes", position, prefix)
+				return nil
+			}
+			o.PrefixBytes, o.Position, o.Lease = uint16(prefix), uint16(position), r.lease()
 		case KindDeleteLeased:
 			o.Lease, o.Revision = r.lease(), r.revision()
 		case KindDelete, KindDeleteIfPresent, KindGet:
@@ -304,7 +333,7 @@ func (c *Command) checkBatch() error {
 	for _, ops := range [...][]BatchOp{c.Then, c.Else} {
 		for i := range ops {
 			o := &ops[i]
-			bytes += len(o.Key) + len(o.End) + len(o.Value) + batchOpOverhead
+			bytes += len(o.Key) + len(o.End) + len(o.Suffix) + len(o.Value) + batchOpOverhead
 			if err := o.check(); err != nil {
 				return err
 			}
@@ -323,7 +352,8 @@ func (c *Command) checkLists() error {
 	if c.anyOp((*BatchOp).hasOffset) {
 		return c.checkOrdered()
 	}
-	return cmp.Or(checkWrites(c.Then), checkOwnGets(c.Then), checkWrites(c.Else), checkOwnGets(c.Else))
+	return cmp.Or(checkWrites(c.Then), checkOwnGets(c.Then), checkAppends(c.Then),
+		checkWrites(c.Else), checkOwnGets(c.Else), checkAppends(c.Else))
 }
 
 // The most bytes that the encoding of a batch adds to its keys and values: for each element,
@@ -360,13 +390,15 @@ func (o *BatchOp) check() error {
 			return InputBatch.Invalidf("has an operation on one key with the end of a range")
 		}
 		return checkBatchKey(o.Key, o.Value)
+	case KindAppend:
+		return o.checkAppend()
 	case KindScan, KindDeleteRange, KindDeleteAll:
 		if o.Limit > PageRowsMax {
 			return &InvalidError{Field: "limit", Reason: fmt.Sprintf("of a range in a batch is %d rows, at most %s are possible", o.Limit, words.Count(PageRowsMax))}
 		}
 		return checkRange(o.Key, o.End)
 	}
-	return InputBatch.Invalidf("has an operation that is not a put, add, delete, get or scan")
+	return InputBatch.Invalidf("has an operation that is not a put, add, append, delete, get or scan")
 }
 
 func checkBatchKey(key, value []byte) error {
@@ -403,7 +435,7 @@ func checkWrites(ops []BatchOp) error {
 			skipped = true
 		case skipped && o.IsWrite() && o.End == nil:
 			return InputBatch.Invalidf("writes a key after a delete that skips the written keys")
-		case o.IsWrite():
+		case o.IsWrite() && o.Kind != KindAppend:
 			writes = append(writes, o.keys())
 		}
 	}

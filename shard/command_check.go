@@ -192,6 +192,7 @@ func (c *Command) Within(s Span) bool {
 //
 // An add precedes the other writes of its list. The anchor's shard decides a transaction, and holds no part of it. So
 // transactions that share only a counter are pipelined there, instead of holding the counter one after the other.
+// An append comes next, so that the readers of an outbox wait for no part.
 func (c *Command) anchor() []byte {
 	for _, ops := range [...][]BatchOp{c.Then, c.Else} {
 		var first *BatchOp
@@ -199,7 +200,7 @@ func (c *Command) anchor() []byte {
 			switch o := &ops[i]; {
 			case o.Kind == KindAdd:
 				return o.Key
-			case first == nil && o.IsWrite():
+			case o.IsWrite() && (first == nil || (o.Kind == KindAppend && first.Kind != KindAppend)):
 				first = o
 			}
 		}

@@ -10,6 +10,7 @@
 //   - batches of compares and operations (command_batch.go), and their shares and two-phase
 //     commit over several shards (batch_share.go, transaction.go)
 //   - counters, and the operation that adds to them (add.go)
+//   - stamped keys, and the operation that appends them (append.go)
 //   - leases on keys (lease.go), and what a key records beside its value (key_meta.go)
 //   - the flags, positions and events of watches (watch.go)
 //   - the commands and rows of a restore (restore.go)

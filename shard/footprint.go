@@ -1,35 +1,82 @@
 package shard
 
-import "sort"
+// keyUse is what a command may do to some keys.
+type keyUse uint8
 
-// Footprint has the keys that a command names, and those of them that it may write. Both lists are in order, have no
-// overlaps, and share the command's memory.
-type Footprint struct{ named, written []KeyRange }
+const (
+	useRead keyUse = iota
+	useWrite
+	useAppend
+	keyUses
+)
 
-// Footprint returns the footprint of a user's command, or of a share of one.
-func (c *Command) Footprint() Footprint {
-	var f Footprint
-	c.anyKeys(func(r KeyRange, written bool) bool {
-		f.named = append(f.named, r)
-		if written {
-			f.written = append(f.written, r)
-		}
-		return false
-	})
-	return Footprint{named: mergeRanges(f.named), written: mergeRanges(f.written)}
+// conflictsWith reports whether the order of two uses of a key matters.
+func (u keyUse) conflictsWith(other keyUse) bool { return u != other || u == useWrite }
+
+func (o *BatchOp) use() keyUse {
+	switch {
+	case o.Kind == KindAppend:
+		return useAppend
+	case o.IsWrite():
+		return useWrite
+	}
+	return useRead
 }
 
-// Meets reports whether a command and that of the footprint name the same key, and one of them may write it.
-func (f *Footprint) Meets(c *Command) bool { return c.anyKeys(f.meetsKeys) }
+// anyKeys reports whether is holds for a key or range of a user's command, if that gets a revision above another.
+func (c *Command) anyKeys(above Revision, is func(KeyRange, keyUse) bool) bool {
+	switch c.Kind {
+	case KindPut, KindDelete:
+		return is(KeyRange{Start: c.Key}, useWrite)
+	case KindGet:
+		return is(KeyRange{Start: c.Key}, useRead)
+	case KindDeleteRange:
+		return is(KeyRange{c.Start, c.End}, useWrite)
+	case KindScan, KindUsage, KindFindLeased:
+		return is(KeyRange{c.Start, c.End}, useRead)
+	}
+	for i := range c.Compares {
+		if is(c.Compares[i].keys(), useRead) {
+			return true
+		}
+	}
+	return c.anyOp(func(o *BatchOp) bool {
+		keys, ok := o.KeysAbove(above)
+		// The start of an append's range may get a marker, which must not hide another write of that key.
+		return (ok && is(keys, o.use())) || (o.Kind == KindAppend && is(KeyRange{Start: o.Key}, useAppend))
+	})
+}
+
+// Footprint has the keys that a command names, by their use. Each list is in order, has no overlaps, and may share the
+// command's memory.
+type Footprint struct{ keys [keyUses][]KeyRange }
+
+// Footprint returns the footprint of a user's command, or of a share of one.
+func (c *Command) Footprint() Footprint { return c.footprintAbove(0) }
+
+func (c *Command) footprintAbove(revision Revision) (f Footprint) {
+	c.anyKeys(revision, func(r KeyRange, use keyUse) bool {
+		f.keys[use] = append(f.keys[use], r)
+		return false
+	})
+	for use := range f.keys {
+		f.keys[use] = mergeRanges(f.keys[use])
+	}
+	return f
+}
+
+// Meets reports whether a command and that of the footprint name the same key, and one of them may write it. Two
+// appends do not meet.
+func (f *Footprint) Meets(c *Command) bool { return c.anyKeys(0, f.meetsKeys) }
 
 // Names reports whether the command of the footprint names one of some keys.
-func (f *Footprint) Names(r KeyRange) bool { return f.meetsKeys(r, true) }
+func (f *Footprint) Names(r KeyRange) bool { return f.meetsKeys(r, useWrite) }
 
-func (f *Footprint) meetsKeys(r KeyRange, written bool) bool {
-	own := f.written
-	if written {
-		own = f.named
+func (f *Footprint) meetsKeys(r KeyRange, use keyUse) bool {
+	for own := range keyUses {
+		if use.conflictsWith(own) && r.overlapsAny(f.keys[own]) {
+			return true
+		}
 	}
-	i := sort.Search(len(own), func(i int) bool { return r.startsBefore(own[i]) })
-	return i < len(own) && own[i].startsBefore(r)
+	return false
 }

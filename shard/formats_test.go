@@ -506,3 +506,22 @@ func TestFormatOfDeletesThatSkipWrittenKeys(t *testing.T) {
 	}
 	s.Check()
 }
+
+func TestFormatOfAppends(t *testing.T) {
+	s := goldentest.NewSamples(t, "v16_appends", *update)
+	o := NewAppend([]byte("\x02o/"), []byte("/x"), 0, 650)
+	o.Value, o.Lease = []byte("v"), 7
+	keys := []LeasedKey{{Lease: 7, Key: o.Key, End: o.End}, {Lease: MaxLeaseID, Key: []byte("\x02k")}}
+	for _, c := range []Command{{Kind: KindBatch, Then: []BatchOp{o}}, {Kind: KindAttaching, Leases: &LeaseRequest{Keys: keys}}} {
+		var got Command
+		encoded := s.Bytes(c.Kind.Name(), AppendCommand(nil, &c))
+		err := DecodeCommand(encoded, &got)
+		if err != nil || !bytes.Equal(AppendCommand(nil, &got), encoded) || got.ClusterVersion() != clusterversion.V16 ||
+			got.Check() != nil {
+			t.Errorf("decoded %+v of version %d: %v, %v", got, got.ClusterVersion(), err, got.Check())
+		}
+	}
+	key, _ := o.StampedKey(700)
+	s.Bytes("key", key)
+	s.Check()
+}

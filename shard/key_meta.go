@@ -53,8 +53,8 @@ func checkLeaseOf(kind Kind, lease LeaseID) error {
 		return &InvalidError{Field: "lease", Reason: "has an ID of more than 63 bits"}
 	case lease == 0 && kind == KindDeleteLeased:
 		return &InvalidError{Field: "lease", Reason: "is missing in a delete that depends on it"}
-	case lease != 0 && kind != KindPut && kind != KindAdd && kind != KindDeleteLeased && kind != KindDeleteAll:
-		return &InvalidError{Field: "lease", Reason: "is set for an operation that is not a put or an add"}
+	case lease != 0 && !(&BatchOp{Kind: kind}).StoresValue() && kind != KindDeleteLeased && kind != KindDeleteAll:
+		return &InvalidError{Field: "lease", Reason: "is set for an operation that is not a put, an add or an append"}
 	}
 	return nil
 }

@@ -49,6 +49,7 @@ var kinds = [256]struct {
 
 	KindDeleteIfPresent: {"delete-if-present", SenderClient, 0}, // only within a batch
 	KindAdd:             {"add", SenderClient, 0},               // only within a batch
+	KindAppend:          {"append", SenderClient, 0},            // only within a batch
 
 	KindSetGCThreshold: {"set-gc-threshold", SenderLeader, logged},
 	KindComputeDigest:  {"compute-digest", SenderLeader, logged},
@@ -110,6 +111,7 @@ var kindsSince = [256]clusterversion.Version{
 	KindAttaching: clusterversion.V15,
 	KindMayAttach: clusterversion.V15,
 	KindAdd:       clusterversion.V15,
+	KindAppend:    clusterversion.V16,
 }
 
 // Name returns the kind's name, such as "delete-range". It is empty for a number that is no kind.

@@ -79,7 +79,11 @@ type LeasedKey struct {
 	Key   []byte
 	// Revision is that of the value. It is 0 in a position, and unless LeaseRequest.WithRevisions has asked for it.
 	Revision Revision
+	// End is set only in a KindAttaching, for an append: it attaches one key of [Key, End).
+	End []byte
 }
+
+func (k LeasedKey) isRange() bool { return k.End != nil }
 
 // Compare orders leased keys by lease, then by key.
 func (k LeasedKey) Compare(o LeasedKey) int {
@@ -167,6 +171,11 @@ func (c *Command) checkLeases() error {
 		if err := CheckKey(k.Key); err != nil {
 			return err
 		}
+		if k.isRange() {
+			if err := checkRange(k.Key, k.End); err != nil {
+				return err
+			}
+		}
 		largest = max(largest, k.Lease)
 	}
 	if largest > MaxLeaseID {
@@ -194,16 +203,32 @@ func appendLeaseRequest(b []byte, q *LeaseRequest) []byte {
 	return b
 }
 
+// endFollows is set in the lease of an encoded LeasedKey that has an End. No ID has this bit.
+const endFollows = MaxLeaseID + 1
+
 func appendAttaching(b []byte, q *LeaseRequest) []byte {
 	b = codec.AppendUvarints(b, uint64(len(q.Keys)))
 	for _, k := range q.Keys {
-		b = appendLeasedKey(b, k)
+		if k.isRange() {
+			k.Lease |= endFollows
+			b = codec.AppendBytes(appendLeasedKey(b, k), k.End)
+		} else {
+			b = appendLeasedKey(b, k)
+		}
 	}
 	return appendLeaseRequest(b, q)
 }
 
 func (r *reader) attaching() *LeaseRequest {
-	keys := readList(r, 9, r.leasedKey)
+	keys := readList(r, 9, func() LeasedKey {
+		k := r.leasedKey()
+		if k.Lease&endFollows != 0 {
+			if k.Lease, k.End = k.Lease&^endFollows, r.Bytes(); len(k.End) == 0 {
+				r.Fail("a range of leased keys without an end")
+			}
+		}
+		return k
+	})
 	q := r.leaseRequest()
 	q.Keys = keys
 	return q

@@ -76,7 +76,7 @@ func TestIndexOfAPartAgreesWithItsLists(t *testing.T) {
 			for range 1000 {
 				o := randomOp()
 				want := plain.Blocks(&Command{Kind: KindBatch, Then: []BatchOp{o}})
-				if got := p.mayBlock(o.keys(), o.IsWrite()); got != want {
+				if got := p.mayBlock(o.keys(), o.use()); got != want {
 					t.Fatalf("%+v with cursor %q is blocked: %v, want %v", o, p.Cursor, got, want)
 				}
 			}

@@ -56,7 +56,7 @@ type Transaction struct {
 	Retry         bool
 
 	// For KindDecide: a key in each shard with a part; whether all compares of these hold; the newest
-	// revision that they name; and what the parts have read and may remove, in both lists.
+	// revision that they or the floors of appends name; and what the parts have read and may remove, in both lists.
 	Parts     [][]byte
 	Held      bool // also for KindResolve: the list that was chosen
 	Since     Revision

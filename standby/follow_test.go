@@ -259,3 +259,18 @@ func TestFollowsALongBatchWhole(t *testing.T) {
 		t.Errorf("the standby has %d keys before the batch's revision, and %d at it", before, after)
 	}
 }
+
+func TestFollowsAppends(t *testing.T) {
+	cputest.Long(t)
+	a, b := newPair(t)
+	b.run(a)
+	b.await(a.put("first", ""))
+	appends := client.BatchRequest{Then: []client.BatchOp{client.AppendOp([]byte("o/"), nil, []byte("v")),
+		client.PutOp([]byte("\xf0"), nil), client.AppendOp([]byte("\xf0o/"), nil, []byte("w"))}}
+	last := must(a.keys.Batch(a.ctx, appends))
+	b.await(last.Revision)
+	b.expectSame(a)
+	if rows := b.rows(last.Revision); len(rows) != 4 {
+		t.Errorf("the standby has %v", rows)
+	}
+}

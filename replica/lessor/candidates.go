@@ -8,7 +8,7 @@ package lessor
 //
 //   - The list begins with the grant, for an ID that the lessor has chosen. No key names such an ID before.
 //   - No put skips the question (Client.KnownAlive), because a node does not remember a lease that has a list.
-//   - A question without keys ends the list.
+//   - A question without keys ends the list, and so does one for an append.
 //   - The list is in no record, and ends with the term. A successor answers puts only until the mark "ending".
 //
 // A candidate may have lost the lease, or its put may be on its way. So it is read at the revision of the search, which

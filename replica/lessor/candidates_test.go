@@ -81,6 +81,12 @@ func TestLeaseIsSearchedUnlessAllPutsNameTheirKeys(t *testing.T) {
 			w.ask(shard.KindDeadLeases, id)
 			return id
 		},
+		"an append names a range": func(w *world, id shard.LeaseID) shard.LeaseID {
+			stamps := shard.StampsAbove(shard.UserKey([]byte("o/")), 1)
+			keys := []shard.LeasedKey{{Lease: id, Key: stamps.Start, End: stamps.End}}
+			w.serve(shard.Command{Kind: shard.KindAttaching, Leases: &shard.LeaseRequest{Keys: keys}})
+			return id
+		},
 		"a client has chosen the ID": func(w *world, _ shard.LeaseID) shard.LeaseID {
 			w.grant(5, time.Hour)
 			return 5

@@ -225,10 +225,14 @@ func (checks checkSet) skip(from shard.LeasedKey, ids []shard.LeaseID, access au
 	return shard.LeasedKey{}
 }
 
-// noteAttaching drops what a put with a full key may outdate. A nil key stands for any. It reports whether the lessor
-// has to hear of further puts with the lease.
-func (t *term) noteAttaching(l *lease, key []byte) (watched bool) {
+// noteAttaching drops what a put of one of some full keys may outdate. The zero range stands for any. It reports whether
+// the lessor has to hear of further puts with the lease.
+func (t *term) noteAttaching(l *lease, keys shard.KeyRange) (watched bool) {
+	key := keys.Start
 	covers := func(r *auth.Rights) bool { return key != nil && r.AllowsKey(auth.Write, key[1:]) }
+	if keys.End != nil { // an append, whose key no list of candidates can have
+		key, covers = nil, func(r *auth.Rights) bool { return r.Allows(auth.Write, keys.Start[1:], keys.End[1:]) }
+	}
 	l.verdicts = slices.DeleteFunc(l.verdicts, func(v verdict) bool {
 		return v.finding == findingAllowed && !covers(v.rights)
 	})

@@ -196,7 +196,7 @@ func questionsByKey(keys []shard.LeasedKey, user string) (questions []shard.Comm
 	for len(keys) > 0 {
 		n := 0
 		for size := 0; n < len(keys) && size < questionBytesMax; n++ {
-			size += leasedKeyBytes + len(keys[n].Key)
+			size += leasedKeyBytes + len(keys[n].Key) + len(keys[n].End)
 		}
 		q := &shard.LeaseRequest{Keys: keys[:n], User: user}
 		questions = append(questions, shard.Command{Kind: shard.KindAttaching, Leases: q})

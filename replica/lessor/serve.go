@@ -182,7 +182,7 @@ func (t *term) listDead(q *request) {
 	var res shard.LeaseResult
 	for _, id := range q.IDs {
 		if l := t.leases[id]; l.alive() {
-			t.noteAttaching(l, nil)
+			t.noteAttaching(l, shard.KeyRange{})
 		} else {
 			res.Leases = append(res.Leases, shard.Lease{ID: id})
 		}
@@ -196,7 +196,7 @@ func (t *term) listAttaching(q *request) {
 	for _, k := range q.Keys {
 		listed := shard.Lease{ID: k.Lease}
 		if l := t.leases[k.Lease]; l.alive() {
-			if watched := t.noteAttaching(l, k.Key); !watched {
+			if watched := t.noteAttaching(l, shard.KeyRange{Start: k.Key, End: k.End}); !watched {
 				continue
 			}
 			listed.TTL = l.ttl

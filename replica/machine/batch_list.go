@@ -14,6 +14,8 @@ import (
 type batchList struct {
 	m  *Machine
 	at shard.Revision
+	// revision is that of the writes, which appends need. It is 0 if only the results are used.
+	revision shard.Revision
 
 	writes    []shard.BatchOp // puts, sums and deletes of different keys
 	results   []shard.Result
@@ -37,6 +39,8 @@ func (l *batchList) run(ops []shard.BatchOp) (err error) {
 			err = l.add(o, res)
 		case shard.KindDeleteAll: // a sweep deletes the keys
 			res.Revision = shard.OwnRevision
+		case shard.KindAppend: // it follows the other operations
+			res.Revision = shard.OwnRevision
 		case shard.KindDeleteLeased:
 			err = l.deleteLeased(o, res)
 		case shard.KindDeleteIfPresent:
@@ -51,6 +55,9 @@ func (l *batchList) run(ops []shard.BatchOp) (err error) {
 		if err != nil || l.refusal != nil || l.addFailed {
 			return err
 		}
+	}
+	if l.revision != 0 {
+		l.writeAppends(ops)
 	}
 	return nil
 }
@@ -142,7 +149,7 @@ func (l *batchList) putsBefore(ops []shard.BatchOp, place int) (rows []shard.Row
 	if l.puts == nil {
 		l.puts = []int{}
 		for i := range ops {
-			if ops[i].StoresValue() {
+			if ops[i].StoresValue() && ops[i].End == nil {
 				l.puts = append(l.puts, i)
 			}
 		}

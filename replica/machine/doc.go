@@ -50,6 +50,10 @@
 // A batch may take several consecutive revisions, from the one in its Header on (ordered.go). A shard's last revision
 // then rises to that of its own last write.
 //
+// # Appends
+//
+// An append is an operation on a range until the machine knows its revision, and a put from then on (append.go).
+//
 // # Restores
 //
 // A shard that was never written can be filled with rows that keep their revisions (restore.go). Only then do versions

@@ -25,14 +25,14 @@ type effect struct {
 }
 
 // evaluate returns a command's effect on the state at a revision, MaxRevision for the
-// latest state.
-func (m *Machine) evaluate(c *shard.Command, at shard.Revision) (e effect, err error) {
+// latest state. own is the revision of its writes.
+func (m *Machine) evaluate(c *shard.Command, at, own shard.Revision) (e effect, err error) {
 	e.kind = c.Kind
 	switch c.Kind {
 	case shard.KindPut, shard.KindDelete:
 		e.writes = []shard.BatchOp{{Kind: c.Kind, Key: c.Key, Value: c.Value, Lease: c.Lease}}
 	case shard.KindBatch:
-		err = m.evaluateBatch(&e, c, at)
+		err = m.evaluateBatch(&e, c, at, own)
 	case shard.KindDeleteRange:
 		err = m.evaluateDeleteRange(&e, c, at)
 	}
@@ -41,7 +41,7 @@ func (m *Machine) evaluate(c *shard.Command, at shard.Revision) (e effect, err e
 
 // evaluateBatch chooses a list by the compares, which see the state before the batch, and carries it
 // out.
-func (m *Machine) evaluateBatch(e *effect, c *shard.Command, at shard.Revision) (err error) {
+func (m *Machine) evaluateBatch(e *effect, c *shard.Command, at, own shard.Revision) (err error) {
 	if e.failedKey, e.refusal, err = m.compare(c.Compares, at); err != nil || e.refusal != nil {
 		return err
 	}
@@ -50,7 +50,7 @@ func (m *Machine) evaluateBatch(e *effect, c *shard.Command, at shard.Revision) 
 	if !e.found {
 		ops = c.Else
 	}
-	l := batchList{m: m, at: at}
+	l := batchList{m: m, at: at, revision: own}
 	if err := l.run(ops); err != nil {
 		return err
 	}

@@ -12,7 +12,7 @@ func EvaluateLists(v Reader, gcThreshold shard.Revision, c *shard.Command, at sh
 
 // EvaluateReads reads from a view what a batch that can only read returns on the state at a revision.
 func EvaluateReads(v Reader, gcThreshold shard.Revision, c *shard.Command, at shard.Revision) (shard.Result, error) {
-	e, err := reader(v, gcThreshold).evaluate(c, at)
+	e, err := reader(v, gcThreshold).evaluate(c, at, 0)
 	return shard.Result{Found: e.found, FailedKey: e.failedKey, Results: e.results}, failure(e.refusal, err)
 }
 

@@ -313,7 +313,7 @@ func (m *Machine) applyVersioned(b *storage.Batch, h *Header, c *shard.Command) 
 		}
 	}
 	switch {
-	case len(c.Compares) > 0 && c.NewestCompared() >= h.Revision:
+	case c.Kind == shard.KindBatch && max(c.NewestCompared(), c.NewestFloor()) >= h.Revision:
 		return raftgroup.Result{Err: shard.ErrFutureRevision}, nil
 	case c.Kind == shard.KindPut || c.Kind == shard.KindDelete:
 		return m.executeSingle(b, h, c)
@@ -344,7 +344,7 @@ func (m *Machine) executeSingle(b *storage.Batch, h *Header, c *shard.Command) (
 
 // executeEvaluated executes a batch or a delete-range.
 func (m *Machine) executeEvaluated(b *storage.Batch, h *Header, c *shard.Command) (raftgroup.Result, error) {
-	e, err := m.evaluate(c, shard.MaxRevision)
+	e, err := m.evaluate(c, shard.MaxRevision, h.Revision)
 	switch {
 	case err != nil || e.refusal != nil:
 		return raftgroup.Result{Err: e.refusal}, err

@@ -36,7 +36,7 @@ func (m *Machine) earlierResult(h *Header, c *shard.Command) (res raftgroup.Resu
 	if err != nil || keys == 0 {
 		return raftgroup.Result{}, false, err
 	}
-	e, err := m.evaluate(c, rev-1)
+	e, err := m.evaluate(c, rev-1, rev)
 	if err != nil {
 		return raftgroup.Result{}, false, err
 	}

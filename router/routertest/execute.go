@@ -282,6 +282,9 @@ func (c *Cluster) runOperation(o *shard.BatchOp, revision shard.Revision) (res s
 	switch o.Kind {
 	case shard.KindPut, shard.KindDelete:
 		return res, []write{{key: string(o.Key), bytes: bytes.Clone(o.Value), lease: o.Lease, tombstone: o.Kind == shard.KindDelete}}
+	case shard.KindAppend:
+		key, _ := o.StampedKey(revision + 1)
+		return res, []write{{key: string(key), bytes: bytes.Clone(o.Value), lease: o.Lease}}
 	case shard.KindAdd:
 		v, ok := read(string(o.Key))
 		if !ok {

@@ -191,7 +191,7 @@ func (h *History) batchOps(c *MultiOp, keys []string) (ops []*Op) {
 			if known {
 				o.Revision = res.Revision + shard.Revision(ran[i].Offset)
 			}
-		case o.Kind == shard.KindScan:
+		case o.Kind == shard.KindScan, o.Kind == shard.KindAppend:
 			continue // the model has checked it
 		case !known:
 			continue // an undetermined delete that is in no log did not happen

@@ -150,6 +150,9 @@ func (m *model) batch(c *shard.Command, rev shard.Revision) modelResult {
 			if c.DeletesAll() { // its caller reads the sum
 				res = shard.Result{Revision: rev}
 			}
+		case shard.KindAppend:
+			key := fmt.Sprintf("%s%019d-%05d%s", o.Prefix(), rev, o.Position, o.Suffix)
+			out.changes[key] = version{revision: rev, found: true, value: string(o.Value), meta: shard.KeyMeta{Lease: o.Lease}}
 		case shard.KindDelete:
 			out.changes[string(o.Key)] = version{revision: own}
 		case shard.KindScan:

@@ -71,6 +71,9 @@ func (n *Nemesis) randomSplitKey() (key []byte) {
 		default:
 			key = shard.UserKey(fmt.Appendf([]byte{byte(l.rand.IntN(256))}, "%d", l.rand.IntN(100)))
 		}
+		if n.workload.cfg.outbox && l.rand.IntN(4) == 0 {
+			key = n.workload.randomStamp()
+		}
 		if !bytes.Equal(n.cluster.descriptorOf(key).Span.Start, key) {
 			return key
 		}

@@ -64,6 +64,8 @@ type Config struct {
 	Adds bool
 	// OrderedBatches lets the clients send batches that take several revisions.
 	OrderedBatches bool
+	// Outbox lets the clients append to an outbox, and follow it.
+	Outbox bool
 	// Readers lets the clients send many transactions that only read most of their shards.
 	Readers bool
 
@@ -320,7 +322,7 @@ func newRunOn(loop *Loop, cfg Config) (*run, error) {
 		workload.Think = max(workload.Think, 200*time.Millisecond) // or few keys would keep their lease
 	}
 	workload.nodeWatches, workload.adds, workload.ordered = cfg.NodeWatches, cfg.Adds, cfg.OrderedBatches
-	workload.readers = cfg.Readers
+	workload.readers, workload.outbox = cfg.Readers, cfg.Outbox
 	if workload.Watchers > 0 {
 		r.cluster.feedBytes = []int{0, 200, 4000}[r.loop.rand.IntN(3)]
 		r.cluster.net.eventsRefusedPerMille = []int{0, 0, 30}[r.loop.rand.IntN(3)]
@@ -555,6 +557,7 @@ func (r *run) check() error {
 		r.checker.checkNoOrphans(n.Name, n.engine)
 	}
 	r.checker.check(r.checker.writes.checkDecisions())
+	r.checker.check(r.workload.checkOutbox())
 	r.checker.checkAnswers(r.workload.history)
 	r.checker.check(r.checker.writes.checkFences(r.workload.history.singleKeyOps()))
 	for _, x := range r.workload.watchers {

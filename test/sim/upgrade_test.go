@@ -53,6 +53,7 @@ var upgradeScenarios = map[string]upgradeScenario{
 	"BundlesThroughUpgrade": {bundlesThroughUpgrade, func(cfg *Config) {
 		cfg.Workload.Keys, cfg.Workload.Transactions, cfg.Workload.Watchers = 24, 20, 1
 	}},
+	"OutboxThroughUpgrade":        {outboxThroughUpgrade, func(cfg *Config) { cfg.Outbox = true }},
 	"AddsThroughUpgrade":          {addsThroughUpgrade, func(cfg *Config) { cfg.Adds = true }},
 	"ValidationsThroughUpgrade":   {validationsThroughUpgrade, func(cfg *Config) { cfg.Readers, cfg.Workload.Keys = true, 24 }},
 	"TokensThroughUpgrade":        {tokensThroughUpgrade, withMembers(3, 1)},

@@ -67,7 +67,7 @@ func randomConfig(t *testing.T, seed uint64) Config {
 	if seed > plainSeeds {
 		cfg.Policy, cfg.Relays = seed%4 == 0, seed%3 != 0
 		cfg.NodeWatches, cfg.Adds, cfg.OrderedBatches = true, seed%17 < 6, seed%23 < 6
-		cfg.Readers = seed%19 < 7
+		cfg.Readers, cfg.Outbox = seed%19 < 7, seed%29 < 10
 		cfg.Crowded = seed%11 < 4 // with those of randomRaftConfig, half of the seeds
 		cfg.FaultyClocks, cfg.ChangingTrust = seed%13 < 5, seed%13 >= 5 && seed%13 < 8
 		if seed%7 == 0 {

@@ -31,6 +31,8 @@ type Workload struct {
 	started     bool
 	stopped     bool
 
+	outboxPasses []*outboxPass // that have rows
+
 	acked          []ackedWrite  // in order of time
 	connectedSince time.Duration // see checkStale; 0: never
 
@@ -43,6 +45,7 @@ type Workload struct {
 	RevisionReads, Compacted            int // reads at a revision: answered, and refused as below the GC threshold
 
 	Adds           AddCounts
+	Outbox         OutboxCounts
 	OrderedBatches int // acknowledged ones that have written
 }
 
@@ -78,6 +81,7 @@ type WorkloadConfig struct {
 	Watchers          int           // of one client at a time
 	nodeWatches, adds bool          // see Config
 	ordered           bool          // see Config.OrderedBatches
+	outbox            bool          // see Config.Outbox
 	readers           bool          // see Config.Readers
 	// LargeDeleteInterval is the longest pause between two large deletes of any clients; 0: none.
 	LargeDeleteInterval time.Duration
@@ -180,6 +184,10 @@ func (wc *workloadClient) start() {
 	}
 	if wc.workload.cfg.ordered {
 		wc.scheduleOrderedBatch()
+	}
+	if wc.workload.cfg.outbox {
+		wc.scheduleAppend()
+		wc.followOutbox(outboxPrefix, false)
 	}
 	if wc.workload.cfg.readers {
 		wc.scheduleReader()

@@ -186,7 +186,9 @@ func (wc *workloadClient) recordPage(cmd *shard.Command, res *shard.Result, call
 		wc.workload.history.AddRead(s)
 	}
 	for i := range res.Rows {
-		if key := string(res.Rows[i].Key); rows[key] != nil && !cluster.checker.writes.isRestored(key) {
+		if row := &res.Rows[i]; isOfOutbox(row.Key) {
+			cluster.checker.check(wc.workload.checkOutboxRow(row, cmd.Revision))
+		} else if key := string(row.Key); rows[key] != nil && !cluster.checker.writes.isRestored(key) {
 			cluster.checker.Fail("a scan found key %q, which was never written", res.Rows[i].Key)
 		}
 	}

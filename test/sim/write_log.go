@@ -284,8 +284,10 @@ func (l *writeLog) addNoOp(write *loggedWrite, rev shard.Revision, c *shard.Comm
 				where = ops[i].Key
 			}
 		}
-		if i := slices.IndexFunc(ops, func(o shard.BatchOp) bool { return o.Kind == shard.KindAdd }); i >= 0 {
-			where = ops[i].Key
+		for _, kind := range [...]shard.Kind{shard.KindAppend, shard.KindAdd} {
+			if i := slices.IndexFunc(ops, func(o shard.BatchOp) bool { return o.Kind == kind }); i >= 0 {
+				where = ops[i].Key
+			}
 		}
 	}
 	if !c.Retry || where == nil {

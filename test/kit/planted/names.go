@@ -28,6 +28,10 @@ const (
 	ProposedInLaterTerm         Bug = "proposed in a later term than the allocation's"
 	TombstoneCollectedFirst     Bug = "tombstone collected before what it shadows"
 	NoMarkerForNoOp             Bug = "no marker for an operation that changed nothing"
+	AppendBlocksNoScan          Bug = "append-unlocked: the part of an append blocks no scan"
+	AppendStampedAtPrepare      Bug = "append-early: a part stamps its key with the revision of its prepare"
+	AppendInEveryShare          Bug = "append-everywhere: each share of an append writes the key"
+	AppendRepeated              Bug = "append-twice: a retry looks only at the start of an append's range"
 	AddWraps                    Bug = "add-wraps: an overflow is not checked"
 	AddRepeatedOnLatest         Bug = "add-retry: the sum is computed again on the latest state"
 	AddDropsLease               Bug = "add-lease: a sum has no lease"
@@ -463,6 +467,7 @@ func Bugs() []Bug {
 		ValidatedEarly, ValidatedOnce, ValidationPassesWrites, ValidationPassesParts, ReadPassesDecision,
 		PassedDecisionStays, OracleNotConfirmed, LateShardValidated,
 		SharedPartsEndInAnyOrder, SharedNearOverflow, SumOfSharedPrepare,
+		AppendBlocksNoScan, AppendStampedAtPrepare, AppendInEveryShare, AppendRepeated,
 		AddWraps, AddRepeatedOnLatest, AddDropsLease, AddAttachesKey, FailedAddKeepsWrites, FailedAddOfPartIgnored,
 		PartWritesBesideFailedAdd, FenceOmitsFailedAdd, AddFailsInIdleList, LargeRetryOmitsFailedAdd, AddsConflict, AddUnread,
 		PinIgnoresZones, PinBlocksRepair, PinBlocksDrain, PinnedLeaderBalanced, PinBoundaryMerged, PinFillsDisk,

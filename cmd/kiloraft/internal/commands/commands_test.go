@@ -202,7 +202,7 @@ func TestWrongUsage(t *testing.T) {
 
 // Every command has help: what it does, two examples, the usage, and the flags.
 func TestHelp(t *testing.T) {
-	for _, line := range []string{"", "kv", "kv put", "kv get", "kv del", "kv cas", "kv add", "kv scan", "kv history", "kv del-range", "txn", "usage", "status", "node", "node list", "shard", "shard list", "shard show",
+	for _, line := range []string{"", "kv", "kv put", "kv get", "kv del", "kv cas", "kv add", "kv append", "kv scan", "kv history", "kv del-range", "txn", "usage", "status", "node", "node list", "shard", "shard list", "shard show",
 		"shard transfer-leader", "shard move", "shard add-replica", "shard remove-replica", "node drain", "node decommission", "ops", "ops list", "ops show", "ops cancel",
 		"placement", "placement pause", "placement resume", "placement explain", "top", "doctor", "settings", "settings list", "settings set", "debug", "debug key", "bench", "cert", "cert create-ca", "cert create-node", "cert create-client", "import etcd", "start",
 		"backup", "backup run", "backup list", "backup verify", "backup stop", "restore", "demo", "version",

@@ -43,7 +43,7 @@ var acceptingAnyCluster = []string{"init", "context save"}
 var arguments = map[string]string{
 	"demo":   "--nodes 0",
 	"kv put": "k v", "kv get": "k", "kv del": "k", "kv cas": "k v --if-absent", "kv edit": "k", "kv history": "k",
-	"kv add":       "k",
+	"kv add": "k", "kv append": "k v",
 	"kv del-range": "a b", "kv import": "keys.json", "txn": "script", "watch": "--prefix k",
 	"lease grant": "1m", "lease revoke": "7a", "lease keep-alive": "7a", "lease show": "7a",
 	"node show": "1", "node drain": "1", "node decommission": "1", "ops show": "1", "ops cancel": "1",

@@ -11,7 +11,7 @@ func Commands(cc *cli.Context) []*cobra.Command {
 	return []*cobra.Command{
 		cli.Group("kv", "Read and write keys",
 			kvPutCommand(cc), cli.ReadOnly(kvGetCommand(cc)), kvDelCommand(cc), kvEditCommand(cc), kvCasCommand(cc),
-			kvAddCommand(cc), cli.ReadOnly(kvScanCommand(cc)), cli.ReadOnly(kvLsCommand(cc)),
+			kvAddCommand(cc), kvAppendCommand(cc), cli.ReadOnly(kvScanCommand(cc)), cli.ReadOnly(kvLsCommand(cc)),
 			cli.ReadOnly(kvHistoryCommand(cc)), kvDelRangeCommand(cc), kvExportCommand(cc), kvImportCommand(cc)),
 		cli.ReadOnly(txnCommand(cc)), // it rejects a batch with a write itself
 		cli.ReadOnly(watchCommand(cc)),

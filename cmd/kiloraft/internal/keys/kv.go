@@ -21,8 +21,7 @@ import (
 )
 
 func kvPutCommand(cc *cli.Context) *cobra.Command {
-	var valueFile, ttl string
-	var lease leaseFlag
+	var put putFlags
 	cmd := &cobra.Command{
 		Use:   "put KEY VALUE",
 		Short: "Set the value of a key",
@@ -36,11 +35,7 @@ func kvPutCommand(cc *cli.Context) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			expiry, err := expiryOption(cmd, ttl, lease.id)
-			if err != nil {
-				return err
-			}
-			value, err := readValue(cmd.Context(), cc, args[1:], valueFile)
+			value, expiry, err := put.read(cmd, cc, args[1:])
 			if err != nil {
 				return err
 			}
@@ -53,11 +48,31 @@ func kvPutCommand(cc *cli.Context) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().Var(cc.PathFlag(&valueFile), "value-file", "read the value from `FILE` (- for standard input)")
-	cmd.Flags().Var(&lease, "lease",
-		"attach the key to the lease with this `ID`; the key is deleted when the lease expires or is revoked")
-	cmd.Flags().StringVar(&ttl, "ttl", "", "delete the key after `DURATION`; the key may expire up to 2s or 2% late")
+	put.add(cmd, cc)
 	return cmd
+}
+
+// putFlags are the flags of a put or an append.
+type putFlags struct {
+	valueFile, ttl string
+	lease          leaseFlag
+}
+
+func (f *putFlags) add(cmd *cobra.Command, cc *cli.Context) {
+	cmd.Flags().Var(cc.PathFlag(&f.valueFile), "value-file", "read the value from `FILE` (- for standard input)")
+	cmd.Flags().Var(&f.lease, "lease",
+		"attach the key to the lease with this `ID`; the key is deleted when the lease expires or is revoked")
+	cmd.Flags().StringVar(&f.ttl, "ttl", "", "delete the key after `DURATION`; the key may expire up to 2s or 2% late")
+}
+
+// read returns the value and the option of the write. args has the value, or is empty.
+func (f *putFlags) read(cmd *cobra.Command, cc *cli.Context, args []string) ([]byte, client.CallOption, error) {
+	expiry, err := expiryOption(cmd, f.ttl, f.lease.id)
+	if err != nil {
+		return nil, nil, err
+	}
+	value, err := readValue(cmd.Context(), cc, args, f.valueFile)
+	return value, expiry, err
 }
 
 // expiryOption returns the option of a put or an add for --ttl or --lease.

@@ -32,6 +32,7 @@ const txnForm = `  if
     scan queue/ .. queue0 limit 10  # other options: reverse, keys-only
     del-range tmp/ .. tmp0
     add stock/17 -1                 # as kv add does
+    append outbox/ sold suffix /17  # as kv append does; the suffix is optional
   else
     get account/1`
 
@@ -48,7 +49,8 @@ const txnJSONForm = `  {"if": [
     {"kind": "delete", "key": "old"},
     {"kind": "scan", "start": "queue/", "end": "queue0", "limit": 10},
     {"kind": "del-range", "start": "tmp/", "end": "tmp0"},
-    {"kind": "add", "key": "stock/17", "delta": -1}
+    {"kind": "add", "key": "stock/17", "delta": -1},
+    {"kind": "append", "prefix": "outbox/", "suffix": "/17", "value": "sold"}
   ], "else": [
     {"kind": "get", "key": "account/1"}
   ]}`
@@ -141,7 +143,7 @@ type txnRecord struct {
 	Results   []any          `json:"results"`   // of the operations that were carried out
 }
 
-// txnKeyRecord is the result of a put or a delete, and begins that of a get.
+// txnKeyRecord is the result of a put, an append or a delete, and begins that of a get.
 type txnKeyRecord struct {
 	Kind string `json:"kind"`
 	Key  string `json:"key"`
@@ -196,6 +198,8 @@ func newTxnResultRecord(o *client.BatchOp, r *client.OpResult) any {
 		return txnKeyRecord{"delete", key}
 	case shard.KindAdd:
 		return txnAddRecord{txnKeyRecord{"add", key}, r.Sum}
+	case shard.KindAppend:
+		return txnKeyRecord{"append", shard.FormatUserKey(r.Key)}
 	}
 	return txnKeyRecord{"put", key}
 }
@@ -237,6 +241,8 @@ func writeTxnResult(cc *cli.Context, w io.Writer, o *client.BatchOp, r *client.O
 		line = "delete " + txnKeyText(o.Key)
 	case shard.KindAdd:
 		line = fmt.Sprintf("add %s %d = %d", txnKeyText(o.Key), o.Delta, r.Sum)
+	case shard.KindAppend:
+		line = "append " + txnKeyText(r.Key)
 	case shard.KindGet:
 		line = "get " + txnKeyText(o.Key) + " absent"
 		if r.Revision != 0 {

@@ -182,6 +182,8 @@ func txnOperationOf(kind string, element jsontext.Value) (client.BatchOp, error)
 		}
 		key, err := txnKey(x.Key)
 		return client.AddOp(key, *x.Delta), err
+	case "append":
+		return txnAppendOf(element)
 	case "scan":
 		var x struct {
 			txnRangeInput
@@ -207,7 +209,26 @@ func txnOperationOf(kind string, element jsontext.Value) (client.BatchOp, error)
 		r, err := x.keyRange()
 		return client.DeleteRangeOp(r.start, r.end), err
 	}
-	return client.BatchOp{}, fmt.Errorf("kind is %q and must be put, get, delete, scan, del-range or add", kind)
+	return client.BatchOp{}, fmt.Errorf("kind is %q and must be put, get, delete, scan, del-range, add or append", kind)
+}
+
+func txnAppendOf(element jsontext.Value) (client.BatchOp, error) {
+	var x struct {
+		Kind   string `json:"kind"`
+		Prefix string `json:"prefix"`
+		Suffix string `json:"suffix"`
+		txnValueInput
+	}
+	if err := unmarshalStrictly(element, &x); err != nil {
+		return client.BatchOp{}, err
+	}
+	if x.Prefix == "" {
+		return client.BatchOp{}, errors.New("prefix is missing")
+	}
+	prefix, prefixErr := txnKey(x.Prefix)
+	suffix, suffixErr := txnSuffix(x.Suffix)
+	value, err := x.bytes()
+	return client.AppendOp(prefix, suffix, value), cmp.Or(prefixErr, suffixErr, err)
 }
 
 // txnKeyAndValue returns the key and the value of an element that has nothing else.

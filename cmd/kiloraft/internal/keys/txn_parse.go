@@ -203,18 +203,21 @@ func newTxnCompare(words []txnWord) (c client.Compare, err error) {
 
 // txnOperationForms are the operations in the order of the help.
 var txnOperationForms = []string{"put KEY VALUE", "get KEY", "delete KEY",
-	"scan START .. END [limit N] [reverse] [keys-only]", "del-range START .. END", "add KEY DELTA"}
+	"scan START .. END [limit N] [reverse] [keys-only]", "del-range START .. END", "add KEY DELTA",
+	"append PREFIX VALUE [suffix TEXT]"}
 
 // newTxnOperation returns the operation that a line says.
 func newTxnOperation(line []txnWord) (client.BatchOp, error) {
 	form := slices.IndexFunc(txnOperationForms, func(form string) bool { return line[0].is(strings.Fields(form)[0]) })
 	if form < 0 {
-		return client.BatchOp{}, fmt.Errorf("%q is no operation; there are put, get, delete, scan, del-range and add", line[0].text)
+		return client.BatchOp{}, fmt.Errorf("%q is no operation; there are put, get, delete, scan, del-range, add and append", line[0].text)
 	}
 	name, arguments := line[0].text, line[1:]
 	switch {
 	case name == "scan":
 		return newTxnScan(arguments)
+	case name == "append":
+		return newTxnAppend(arguments, txnOperationForms[form])
 	case name == "del-range":
 		r, err := newTxnDeletedRange(arguments)
 		return client.DeleteRangeOp(r.start, r.end), err
@@ -235,6 +238,26 @@ func newTxnOperation(line []txnWord) (client.BatchOp, error) {
 	}
 	value, err := arguments[1].value()
 	return client.PutOp(key, value), err
+}
+
+// newTxnAppend returns an append, which has a form.
+func newTxnAppend(arguments []txnWord, form string) (o client.BatchOp, err error) {
+	var suffix []byte
+	switch {
+	case len(arguments) == 4 && arguments[2].is("suffix"):
+		if suffix, err = txnSuffix(arguments[3].text); err != nil {
+			return o, err
+		}
+	case len(arguments) != 2:
+		return o, fmt.Errorf("append has %s; write %s, with double quotes around what has spaces",
+			words.Plural(len(arguments), "argument"), form)
+	}
+	prefix, err := txnKey(arguments[0].text)
+	if err != nil {
+		return o, err
+	}
+	value, err := arguments[1].value()
+	return client.AppendOp(prefix, suffix, value), err
 }
 
 // newTxnScan returns a scan of a range, which options follow.
@@ -345,6 +368,14 @@ func txnKey(text string) ([]byte, error) {
 		err = shard.CheckKey(shard.UserKey(key))
 	}
 	return key, err
+}
+
+// txnSuffix reads the suffix of an append, which is written like a key and may be empty.
+func txnSuffix(text string) ([]byte, error) {
+	if text == "" {
+		return nil, nil
+	}
+	return txnKey(text)
 }
 
 // value returns the value that a word stands for.

@@ -33,7 +33,8 @@ func TestTxnHelpShowsOneBatchTwice(t *testing.T) {
 			client.Unchanged([]byte("queue/"), []byte("queue0"), 4711),
 		},
 		Then: []client.BatchOp{client.PutOp([]byte("account/1"), []byte("7")), client.GetOp([]byte("account/3")), client.DeleteOp([]byte("old")),
-			scan, client.DeleteRangeOp([]byte("tmp/"), []byte("tmp0")), client.AddOp([]byte("stock/17"), -1)},
+			scan, client.DeleteRangeOp([]byte("tmp/"), []byte("tmp0")), client.AddOp([]byte("stock/17"), -1),
+			client.AppendOp([]byte("outbox/"), []byte("/17"), []byte("sold"))},
 		Else: []client.BatchOp{client.GetOp([]byte("account/1"))},
 	}
 	for _, form := range []string{txnForm, strings.ReplaceAll(txnForm, "\n", "\r\n"), txnJSONForm} {
