@@ -104,6 +104,11 @@ func (c *PolicyCopy) edit(p *policyChange, current *catalog.PolicyRecord) (*cata
 	if err := p.change(view, next); err != nil || next.Revision == current.Policy.Revision {
 		return nil, err
 	}
+	if next.HasPrivileges() && !current.HasHistory() { // a record with a history is of that version already
+		if err := c.node.ClusterVersions().Require(clusterversion.V16); err != nil {
+			return nil, &shard.InvalidError{Field: "a role with privileges", Reason: err.Error()}
+		}
+	}
 	if next.Enabled && !current.Policy.Enabled && !p.asked {
 		return nil, errAskFirst
 	}

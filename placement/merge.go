@@ -252,8 +252,8 @@ func (p *Plan) whyNoCandidates(left, right *Shard) string {
 	m := &p.merging
 	switch bytes, load := bytesTogether(left, right), loadTogether(left, right); {
 	case !right.Descriptor.Mergeable:
-		return fmt.Sprintf("the boundary at \"%s\" is kept; remove it with `kiloraft shard merge`, or release it with `kiloraft shard unsplit`",
-			shard.AbbreviateKey(right.Descriptor.Span.Start))
+		return fmt.Sprintf("the boundary at %s is kept; remove it with `kiloraft shard merge`, or release it with `kiloraft shard unsplit`",
+			shard.QuoteKey(right.Descriptor.Span.Start))
 	case m.Size == 0:
 		return "not while the setting merge.size is 0"
 	case m.areCrossed(left, right) && !m.SmallAndCold(left, right):

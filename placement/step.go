@@ -126,10 +126,10 @@ func (st *Step) Describe() string {
 		return text
 	case Split:
 		if st.SplitReason == SplitInitially {
-			return fmt.Sprintf(`split at %s from "%s" on, towards the initial number of shards`,
-				words.PlainPlural(len(st.SplitKeys), "key"), shard.FormatKey(st.SplitKeys[0]))
+			return fmt.Sprintf(`split at %s from %s on, towards the initial number of shards`,
+				words.PlainPlural(len(st.SplitKeys), "key"), shard.QuoteKey(st.SplitKeys[0]))
 		}
-		text := fmt.Sprintf(`split at "%s" because of its %s`, shard.FormatKey(st.SplitKeys[0]), st.SplitReason)
+		text := fmt.Sprintf(`split at %s because of its %s`, shard.QuoteKey(st.SplitKeys[0]), st.SplitReason)
 		if st.ChildRelocation != nil {
 			text += fmt.Sprintf("; node %d gets the new shard's leader", st.ChildRelocation.Leader)
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/kiloraft/kiloraft/node"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/calls"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/policyseq"
 )
@@ -131,7 +132,7 @@ func (o *clientStreams) Stream(s *api.RawStream) error {
 	case isNoUser(err):
 		err = o.serveNobody(s, caller)
 	default:
-		return refuseUser(ctx, caller, api.OperationsStreamMethod, err)
+		return refuseUser(ctx, caller, api.OperationsStreamMethod, rpc.AnyUser, err)
 	}
 	if err != nil && ctx.Err() == nil {
 		o.log.Info("client stream ended with an error", "err", err)

@@ -28,7 +28,7 @@ func (o *clientStreams) serveClient(s *api.RawStream, caller authn.Caller) error
 	ctx := s.Context()
 	info := nodeInfoOf(o.node, func(session shard.Session, number uint64) (executor, error) {
 		stream, err := o.node.Store().OpenUserStream(session, number, streamCaller{caller, ctx})
-		if err == nil && api.IsBackup(ctx) && caller.IsOperator() {
+		if err == nil && api.IsBackup(ctx) && caller.MayBackUp() {
 			stream.ExemptFromRates()
 		}
 		return stream, err

@@ -55,7 +55,7 @@ func (g *gate) identifyViewer(ctx context.Context, route string) (authn.Caller, 
 	}
 	caller, err := caller.Identify(ctx)
 	if status.Code(err) == codes.Unauthenticated {
-		err = refuseUser(ctx, caller, route, err)
+		err = refuseUser(ctx, caller, route, rpc.AnyUser, err)
 	}
 	return caller, err
 }

@@ -21,7 +21,8 @@
 //
 // A table of every RPC says which roles and users may use it (server/internal/rpc). What it does not list is refused,
 // and a server whose services and table differ does not start. The gate asks the table before a request is read
-// (gate.go), and package server/internal/authn tells it who calls.
+// (gate.go), and package server/internal/authn tells it who calls. It also hides keys from users who have come by a
+// privilege (gate_privileges.go).
 //
 // The connections of a port are bounded (package server/internal/listener), and those of the etcd port apart from the
 // others.

@@ -243,7 +243,7 @@ func whoMayCallWithAuth(t *testing.T, n *authNode) {
 		"nor does a node":                  {call(n.ctx, n.connect(certs.Node), defragment), codes.PermissionDenied},
 		"root lists shards":                {call(root, client, pb.Cluster_ListShards_FullMethodName), codes.OK},
 		"a user lists none":                {call(plain, client, pb.Cluster_ListShards_FullMethodName), codes.PermissionDenied},
-		"root is no admin":                 {call(root, client, pb.Admin_SetSetting_FullMethodName), codes.PermissionDenied},
+		"root is no admin":                 {call(root, client, pb.Admin_AdvanceRevision_FullMethodName), codes.PermissionDenied},
 		"root is no node":                  {call(root, client, pb.Peer_Join_FullMethodName), codes.PermissionDenied},
 		"Admin ignores tokens":             {call(n.withToken("bad"), n.connect(certs.Admin), pb.Admin_SetSetting_FullMethodName), codes.InvalidArgument},
 		"so does health":                   {call(n.withToken("bad"), n.stranger(), healthpb.Health_Check_FullMethodName), codes.OK},

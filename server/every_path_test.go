@@ -36,6 +36,7 @@ var (
 	}
 	openToUsers = []string{"/etcdserverpb.Cluster/MemberList", "/etcdserverpb.Maintenance/Status", "/etcdserverpb.Maintenance/Alarm",
 		"/etcdserverpb.Lease/LeaseGrant", "/kiloraft.v1.Cluster/Info", api.RelayMethod,
+		"/kiloraft.v1.Diagnosis/ListPrivileges",
 	}
 )
 

@@ -53,7 +53,7 @@ func (g *gate) control(target *grpc.Server, intercept grpc.UnaryServerIntercepto
 
 func (g *gate) controlConfig(intercept grpc.UnaryServerInterceptor) rpc.ControlConfig {
 	return rpc.ControlConfig{
-		Admit: g.admit, Intercept: auditingAdmins(intercept),
+		Admit: g.admit, Intercept: hidingKeys(auditingAdmins(intercept)),
 		Privileged: func(ctx context.Context) bool {
 			owner, _ := g.authenticator.ByCertificate(ctx).Certificate()
 			return owner.Role == certs.Node || owner.Role == certs.Admin
@@ -132,7 +132,8 @@ func (g *gate) admitBy(ctx context.Context, what string, r rpc.Rule) (authn.Call
 			return authn.Caller{}, err
 		}
 	}
-	byRole := !r.Has(rpc.Users) || (r.Has(rpc.UnlessInsecure) && caller.PortKind() == authn.InsecurePort)
+	byRole := !r.Has(rpc.Users) && !mayHavePrivilege(caller, r)
+	byRole = byRole || (r.Has(rpc.UnlessInsecure) && caller.PortKind() == authn.InsecurePort)
 	switch {
 	case byRole && caller.PortKind() == authn.EtcdPort:
 		return authn.Caller{}, g.refuseRole(ctx, caller, what, r)
@@ -153,13 +154,13 @@ func (g *gate) admitBy(ctx context.Context, what string, r rpc.Rule) (authn.Call
 	case status.Code(err) == codes.Unavailable && g.member && what == etcdpb.Maintenance_Snapshot_FullMethodName:
 		return authn.Caller{}, errSurvivorKnowsNoUser
 	case err != nil:
-		return authn.Caller{}, refuseUser(ctx, caller, what, err)
+		return authn.Caller{}, refuseUser(ctx, caller, what, r, err)
 	case caller.User() == "":
 		return caller, g.checkRole(ctx, caller, what, r)
-	case r.Has(rpc.RootUser) && !caller.Rights().IsRoot():
-		return authn.Caller{}, refuseUser(ctx, caller, what, rpctypes.ErrGRPCPermissionDenied)
+	case !r.AdmitsUser(caller.Rights()):
+		return authn.Caller{}, refuseUser(ctx, caller, what, r, rpctypes.ErrGRPCPermissionDenied)
 	case changesCluster(what):
-		return caller, g.confirmRoot(ctx, caller, what)
+		return caller, g.confirmRights(ctx, caller, what, r)
 	}
 	return caller, nil
 }
@@ -192,9 +193,10 @@ func (g *gate) refuseRole(ctx context.Context, caller authn.Caller, what string,
 	return err
 }
 
-// refuseUser records that a caller is no user, or not root, and returns the error. Kiloraft's own services explain it by a
-// shard.DeniedError, which their clients take as final. After "invalid auth token" these log in again.
-func refuseUser(ctx context.Context, caller authn.Caller, what string, err error) error {
+// refuseUser records that a caller is no user, or none whom a rule admits, and returns the error. Kiloraft's own
+// services explain it by a shard.DeniedError, which their clients take as final. After "invalid auth token" these log in
+// again.
+func refuseUser(ctx context.Context, caller authn.Caller, what string, r rpc.Rule, err error) error {
 	code := status.Code(err)
 	if code == codes.Unavailable || ctx.Err() != nil {
 		return err
@@ -204,10 +206,10 @@ func refuseUser(ctx context.Context, caller authn.Caller, what string, err error
 	switch {
 	case code == codes.Unauthenticated || !strings.HasPrefix(what, "/kiloraft."):
 		return err
-	case caller.IsClientOnPeerPort():
+	case caller.IsClientOnPeerPort() && (caller.User() == "" || r.Privileges() == 0):
 		return notMemberError(owner, what)
 	case caller.User() != "":
-		return &shard.DeniedError{Reason: fmt.Sprintf("%s needs a user with the role root, or an admin's certificate; user %q does not have that role", what, caller.User())}
+		return &shard.DeniedError{Reason: lacksRightText(what, caller.User(), r)}
 	case code == codes.PermissionDenied:
 		return &shard.DeniedError{Reason: fmt.Sprintf("%s needs a user, because authentication is on; the certificate is of %v, which is no user's name: add that user, or log in with --user NAME", what, owner)}
 	}

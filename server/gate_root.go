@@ -30,8 +30,8 @@ func changesCluster(method string) bool {
 	return r.Has(rpc.Admins) && !isExport && !strings.HasPrefix(method, "/"+etcdpb.Auth_ServiceDesc.ServiceName+"/")
 }
 
-// confirmRoot returns an error unless a user has the role root in the meta shard's current policy.
-func (g *gate) confirmRoot(ctx context.Context, caller authn.Caller, method string) error {
+// confirmRights returns an error unless a rule admits a user under the meta shard's current policy.
+func (g *gate) confirmRights(ctx context.Context, caller authn.Caller, method string, r rpc.Rule) error {
 	policy := g.policy.Load()
 	if policy == nil {
 		return nil // the gate follows no node
@@ -42,8 +42,8 @@ func (g *gate) confirmRoot(ctx context.Context, caller authn.Caller, method stri
 		return status.Errorf(codes.Unavailable, "kiloraft: this node cannot confirm the user's rights: %v", err)
 	case !view.Policy().Enabled:
 		return authn.ErrRightsChanged
-	case !caller.RightsUnder(view).IsRoot():
-		return refuseUser(ctx, caller, method, rpctypes.ErrGRPCPermissionDenied)
+	case !r.AdmitsUser(caller.RightsUnder(view)):
+		return refuseUser(ctx, caller, method, r, rpctypes.ErrGRPCPermissionDenied)
 	}
 	return nil
 }

@@ -63,7 +63,7 @@ func (n *ratedNode) counter(name, prefix, user string) int {
 	return int(succeed(strconv.ParseFloat(found[1], 64)))
 }
 
-func (n *ratedNode) openNative(role certs.Role, options ...grpc.DialOption) *client.Client {
+func (n *secureServer) openNative(role certs.Role, options ...grpc.DialOption) *client.Client {
 	return succeed(openNative(n.t, client.Options{Endpoints: []string{n.address}, Dialer: router.NewGRPCDialer(n.credentials(role), options...)}))
 }
 

@@ -31,6 +31,20 @@ func AbbreviateKey(key []byte) string {
 	return formatKey(key[min(1, len(key)):], charactersMax)
 }
 
+// QuoteUserKey is AbbreviateUserKey in double quotes. The texts that a node sends to operators name keys only in this
+// form, or as an argument of a command in backticks, so that package redact can find them.
+func QuoteUserKey(key []byte, charactersMax int) string {
+	return `"` + EscapeQuotes(formatKey(key, charactersMax)) + `"`
+}
+
+// QuoteKey is QuoteUserKey for a full key, which it cuts like AbbreviateKey.
+func QuoteKey(key []byte) string { return `"` + EscapeQuotes(AbbreviateKey(key)) + `"` }
+
+var quoteEscapes = strings.NewReplacer(`"`, `\x22`, "`", `\x60`)
+
+// EscapeQuotes writes the double quotes and backticks of a formatted key as \xNN.
+func EscapeQuotes(text string) string { return quoteEscapes.Replace(text) }
+
 func formatKey(key []byte, charactersMax int) string {
 	var s strings.Builder
 	for characters := 0; len(key) > 0; {

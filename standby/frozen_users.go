@@ -125,7 +125,7 @@ func describeEntries(p *auth.Policy) map[string]string {
 		entries[fmt.Sprintf("user %+.64q", u.Name)] += fmt.Sprintf("%x %v %q", u.PasswordHash, u.NoPassword, u.Roles)
 	}
 	for _, r := range p.Roles {
-		entries[fmt.Sprintf("role %+.64q", r.Name)] += fmt.Sprintln(r.Permissions)
+		entries[fmt.Sprintf("role %+.64q", r.Name)] += fmt.Sprintln(r.Permissions, r.Privileges)
 	}
 	return entries
 }

@@ -197,6 +197,36 @@ func (p *Policy) RevokePermission(role string, key, rangeEnd []byte) error {
 	return nil
 }
 
+// GrantPrivileges gives a role those of some privileges that it lacks. Each is one change.
+func (p *Policy) GrantPrivileges(role string, privileges Privileges) error {
+	r := p.Role(role)
+	switch {
+	case privileges&^AllPrivileges != 0:
+		return rpctypes.ErrGRPCInvalidAuthMgmt
+	case role == Root:
+		return nil
+	case r == nil:
+		return rpctypes.ErrGRPCRoleNotFound
+	}
+	p.Revision += uint64(len((privileges &^ r.Privileges).each()))
+	r.Privileges |= privileges
+	return nil
+}
+
+// RevokePrivileges takes from a role those of some privileges that it has. Each is one change.
+func (p *Policy) RevokePrivileges(role string, privileges Privileges) error {
+	r := p.Role(role)
+	switch {
+	case role == Root:
+		return ErrRootHasAllPrivileges
+	case r == nil:
+		return rpctypes.ErrGRPCRoleNotFound
+	}
+	p.Revision += uint64(len((privileges & r.Privileges).each()))
+	r.Privileges &^= privileges
+	return nil
+}
+
 func compareRanges(a, b Permission) int {
 	return cmp.Or(bytes.Compare(a.Key, b.Key), bytes.Compare(a.RangeEnd, b.RangeEnd))
 }

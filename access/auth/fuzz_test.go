@@ -9,6 +9,7 @@ import (
 func FuzzDecodePolicy(f *testing.F) {
 	sample, _ := samplePolicy(f).Encode()
 	f.Add(sample)
+	f.Add(withPrivileges(f, Monitor|Backup).encode())
 	f.Fuzz(func(t *testing.T, record []byte) {
 		p, err := DecodePolicy(record)
 		if err != nil {

@@ -1,8 +1,8 @@
 package auth
 
-// A policy is a set of facts: a role exists, a role has a permission, a user exists with a password, a user has a role,
-// authentication is on. The difference of two policies is the facts that only one of them has. It is as small as the
-// change, however large the policy is, and it leads from either policy to the other.
+// A policy is a set of facts: a role exists, a role has a permission or a privilege, a user exists with a password, a
+// user has a role, authentication is on. The difference of two policies is the facts that only one of them has. It is as
+// small as the change, however large the policy is, and it leads from either policy to the other.
 
 import (
 	"bytes"
@@ -21,6 +21,7 @@ const (
 	factUser
 	factGrant
 	factEnabled
+	factPrivilege
 )
 
 // A Change is one step in the history of a policy.
@@ -95,6 +96,9 @@ func (p *Policy) factsBeyond(other *Policy) (facts [][]byte) {
 		theirs := other.Role(role.Name)
 		if theirs == nil {
 			facts, theirs = append(facts, codec.AppendBytes([]byte{factRole}, role.Name)), &Role{}
+		}
+		for _, privilege := range (role.Privileges &^ theirs.Privileges).each() {
+			facts = append(facts, append(codec.AppendBytes([]byte{factPrivilege}, role.Name), byte(privilege)))
 		}
 		for _, x := range role.Permissions {
 			i, found := slices.BinarySearchFunc(theirs.Permissions, x, compareRanges)
@@ -178,6 +182,8 @@ func (p *Policy) addFact(fact []byte) (err error) {
 		err = p.GrantRole(string(r.Bytes()), string(r.Bytes()))
 	case factEnabled:
 		err = p.Enable(make([]byte, TokenKeyBytes))
+	case factPrivilege:
+		err = p.GrantPrivileges(string(r.Bytes()), Privileges(r.Byte()))
 	default:
 		r.Fail("a fact of the kind %d", kind)
 	}

@@ -38,10 +38,11 @@ type User struct {
 	PasswordRevision uint64
 }
 
-// Role is a named set of permissions.
+// Role is a named set of permissions and privileges.
 type Role struct {
 	Name        string
 	Permissions []Permission // sorted by Key, then RangeEnd
+	Privileges  Privileges   // 0 for Root, which needs no grant
 }
 
 // Permission gives access to a range of keys, in etcd's notation: an empty RangeEnd means the single Key, and one zero byte means

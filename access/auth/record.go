@@ -12,7 +12,10 @@ import (
 // RecordBytesMax bounds the encoding of a policy. Every node reads it whole after every change.
 const RecordBytesMax = 1 << 20
 
-const recordFormat = 1
+const (
+	recordFormat     = 1
+	privilegesFormat = 2 // the name of each role is followed by its privileges; since cluster version 16
+)
 
 // ErrTooLarge refuses a policy whose encoding is above RecordBytesMax.
 var ErrTooLarge = status.Error(codes.FailedPrecondition,
@@ -28,11 +31,19 @@ func (p *Policy) Encode() ([]byte, error) {
 }
 
 func (p *Policy) encode() []byte {
-	b := codec.AppendUvarints([]byte{recordFormat}, p.Revision)
+	format := byte(recordFormat)
+	if p.HasPrivileges() {
+		format = privilegesFormat
+	}
+	b := codec.AppendUvarints([]byte{format}, p.Revision)
 	b = codec.AppendBytes(b, p.TokenKey)
 	b = codec.AppendUvarints(b, uint64(len(p.Roles)))
 	for _, r := range p.Roles {
-		b = codec.AppendUvarints(codec.AppendBytes(b, r.Name), uint64(len(r.Permissions)))
+		b = codec.AppendBytes(b, r.Name)
+		if format == privilegesFormat {
+			b = append(b, byte(r.Privileges))
+		}
+		b = codec.AppendUvarints(b, uint64(len(r.Permissions)))
 		for _, permission := range r.Permissions {
 			b = codec.AppendBytes(codec.AppendBytes(append(b, byte(permission.Access)), permission.Key), permission.RangeEnd)
 		}
@@ -78,11 +89,14 @@ func DecodePolicy(record []byte) (*Policy, error) {
 			r.Fail("%s", status.Convert(err).Message())
 		}
 	}
-	r.Format(recordFormat)
+	hasPrivileges := r.Format(recordFormat, privilegesFormat) == privilegesFormat
 	revision, tokenKey := r.Uvarint(), r.Bytes()
 	for roles := r.Uvarint(); roles > 0 && r.Err() == nil; roles-- {
 		name := string(r.Bytes())
 		must(p.AddRole(name))
+		if hasPrivileges {
+			must(p.GrantPrivileges(name, Privileges(r.Byte())))
+		}
 		for n := r.Uvarint(); n > 0 && r.Err() == nil; n-- {
 			must(p.GrantPermission(name, Permission{Access: Access(r.Byte()), Key: r.Bytes(), RangeEnd: r.Bytes()}))
 		}

@@ -12,6 +12,7 @@ type Rights struct {
 	root        bool
 	password    []byte // User.password
 	read, write spanSet
+	privileges  Privileges // as they were granted
 }
 
 // Unrestricted is the rights of admins and nodes, and of everybody while authentication is off. They are root's, and no user's.
@@ -23,6 +24,7 @@ func newRights(p *Policy, u *User) *Rights {
 		return r
 	}
 	for _, name := range u.Roles {
+		r.privileges |= p.Role(name).Privileges
 		for _, permission := range p.Role(name).Permissions {
 			if permission.Access&Read != 0 {
 				r.read = append(r.read, permission.span())
@@ -31,6 +33,9 @@ func newRights(p *Policy, u *User) *Rights {
 				r.write = append(r.write, permission.span())
 			}
 		}
+	}
+	if r.HasPrivilege(Backup) {
+		r.read = spanSet{{start: firstKey}}
 	}
 	r.read, r.write = r.read.merged(), r.write.merged()
 	return r
@@ -89,7 +94,7 @@ func (r *Rights) Includes(earlier *Rights) bool {
 	case r.root || earlier.root:
 		return r.root
 	}
-	return r.read.includes(earlier.read) && r.write.includes(earlier.write)
+	return earlier.Privileges()&^r.Privileges() == 0 && r.read.includes(earlier.read) && r.write.includes(earlier.write)
 }
 
 // SamePassword reports whether two rights of one user were derived under the same password.

@@ -101,9 +101,9 @@ func (t Target) Borders() [][]byte {
 func (t Target) String() string {
 	const charactersMax = 100
 	if t.User != "" {
-		return `user "` + shard.AbbreviateUserKey([]byte(t.User), charactersMax) + `"`
+		return "user " + shard.QuoteUserKey([]byte(t.User), charactersMax)
 	}
-	return `prefix "` + shard.AbbreviateUserKey([]byte(t.Prefix), charactersMax) + `"`
+	return "prefix " + shard.QuoteUserKey([]byte(t.Prefix), charactersMax)
 }
 
 // Argument returns the words that name the target to `kiloraft limit`, quoted for a shell. Flags may follow them.
@@ -115,7 +115,7 @@ func (t Target) Argument() string {
 }
 
 func argument(name string) string {
-	text := shard.FormatUserKey([]byte(name))
+	text := shard.EscapeQuotes(shard.FormatUserKey([]byte(name)))
 	if rest, likeFlag := strings.CutPrefix(text, "-"); likeFlag {
 		text = `\x2d` + rest
 	}

@@ -52,7 +52,7 @@ func Operation(op *pb.Operation) string {
 		return fmt.Sprintf("scatter shard %d to nodes %s, leader on node %d", op.GetShard(), words.List(slices.Sorted(slices.Values(nodes))), nodes[0])
 	}
 	if op.GetKind() == "merge" {
-		return fmt.Sprintf("merge shards %d and %d at \"%s\"", op.GetLeftShard(), op.GetShard(), shard.AbbreviateUserKey(op.GetBorder(), borderWidthMax))
+		return fmt.Sprintf("merge shards %d and %d at %s", op.GetLeftShard(), op.GetShard(), shard.QuoteUserKey(op.GetBorder(), borderWidthMax))
 	}
 	return Change(op.GetKind(), op.GetShard(), op.GetSourceNode(), op.GetTargetNode())
 }

@@ -611,8 +611,9 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	Diagnosis_Callers_FullMethodName   = "/kiloraft.v1.Diagnosis/Callers"
-	Diagnosis_PlanSplit_FullMethodName = "/kiloraft.v1.Diagnosis/PlanSplit"
+	Diagnosis_Callers_FullMethodName        = "/kiloraft.v1.Diagnosis/Callers"
+	Diagnosis_PlanSplit_FullMethodName      = "/kiloraft.v1.Diagnosis/PlanSplit"
+	Diagnosis_ListPrivileges_FullMethodName = "/kiloraft.v1.Diagnosis/ListPrivileges"
 )
 
 // DiagnosisClient is the client API for Diagnosis service.
@@ -626,6 +627,8 @@ type DiagnosisClient interface {
 	// PlanSplit returns the keys for Admin.SplitShard that divide a prefix or a shard into parts of about equal bytes.
 	// It needs cluster version 15.
 	PlanSplit(ctx context.Context, in *PlanSplitRequest, opts ...grpc.CallOption) (*PlanSplitResponse, error)
+	// ListPrivileges returns the roles that have privileges: all of them to root, and to other users their own.
+	ListPrivileges(ctx context.Context, in *ListPrivilegesRequest, opts ...grpc.CallOption) (*ListPrivilegesResponse, error)
 }
 
 type diagnosisClient struct {
@@ -656,6 +659,16 @@ func (c *diagnosisClient) PlanSplit(ctx context.Context, in *PlanSplitRequest, o
 	return out, nil
 }
 
+func (c *diagnosisClient) ListPrivileges(ctx context.Context, in *ListPrivilegesRequest, opts ...grpc.CallOption) (*ListPrivilegesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListPrivilegesResponse)
+	err := c.cc.Invoke(ctx, Diagnosis_ListPrivileges_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // DiagnosisServer is the server API for Diagnosis service.
 // All implementations must embed UnimplementedDiagnosisServer
 // for forward compatibility.
@@ -667,6 +680,8 @@ type DiagnosisServer interface {
 	// PlanSplit returns the keys for Admin.SplitShard that divide a prefix or a shard into parts of about equal bytes.
 	// It needs cluster version 15.
 	PlanSplit(context.Context, *PlanSplitRequest) (*PlanSplitResponse, error)
+	// ListPrivileges returns the roles that have privileges: all of them to root, and to other users their own.
+	ListPrivileges(context.Context, *ListPrivilegesRequest) (*ListPrivilegesResponse, error)
 	mustEmbedUnimplementedDiagnosisServer()
 }
 
@@ -682,6 +697,9 @@ func (UnimplementedDiagnosisServer) Callers(context.Context, *CallersRequest) (*
 }
 func (UnimplementedDiagnosisServer) PlanSplit(context.Context, *PlanSplitRequest) (*PlanSplitResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method PlanSplit not implemented")
+}
+func (UnimplementedDiagnosisServer) ListPrivileges(context.Context, *ListPrivilegesRequest) (*ListPrivilegesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListPrivileges not implemented")
 }
 func (UnimplementedDiagnosisServer) mustEmbedUnimplementedDiagnosisServer() {}
 func (UnimplementedDiagnosisServer) testEmbeddedByValue()                   {}
@@ -740,6 +758,24 @@ func _Diagnosis_PlanSplit_Handler(srv interface{}, ctx context.Context, dec func
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Diagnosis_ListPrivileges_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListPrivilegesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DiagnosisServer).ListPrivileges(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Diagnosis_ListPrivileges_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DiagnosisServer).ListPrivileges(ctx, req.(*ListPrivilegesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Diagnosis_ServiceDesc is the grpc.ServiceDesc for Diagnosis service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -754,6 +790,10 @@ var Diagnosis_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "PlanSplit",
 			Handler:    _Diagnosis_PlanSplit_Handler,
+		},
+		{
+			MethodName: "ListPrivileges",
+			Handler:    _Diagnosis_ListPrivileges_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},
@@ -781,6 +821,8 @@ const (
 	Admin_UnsplitShards_FullMethodName       = "/kiloraft.v1.Admin/UnsplitShards"
 	Admin_AdvanceRevision_FullMethodName     = "/kiloraft.v1.Admin/AdvanceRevision"
 	Admin_FinalizeUpgrade_FullMethodName     = "/kiloraft.v1.Admin/FinalizeUpgrade"
+	Admin_GrantPrivilege_FullMethodName      = "/kiloraft.v1.Admin/GrantPrivilege"
+	Admin_RevokePrivilege_FullMethodName     = "/kiloraft.v1.Admin/RevokePrivilege"
 	Admin_ExportPolicy_FullMethodName        = "/kiloraft.v1.Admin/ExportPolicy"
 	Admin_ExportLeases_FullMethodName        = "/kiloraft.v1.Admin/ExportLeases"
 	Admin_GetBackup_FullMethodName           = "/kiloraft.v1.Admin/GetBackup"
@@ -857,6 +899,11 @@ type AdminClient interface {
 	// returns when that is durable. It may be repeated, and cannot be undone. The version then becomes
 	// active by itself; NodeInfo.cluster_versions shows the progress.
 	FinalizeUpgrade(ctx context.Context, in *FinalizeUpgradeRequest, opts ...grpc.CallOption) (*FinalizeUpgradeResponse, error)
+	// GrantPrivilege gives a role a privilege, and returns when all nodes enforce that. It needs cluster version 16, and
+	// may be repeated.
+	GrantPrivilege(ctx context.Context, in *PrivilegeRequest, opts ...grpc.CallOption) (*PrivilegeResponse, error)
+	// RevokePrivilege takes a privilege from a role, and returns when all nodes enforce that. It may be repeated.
+	RevokePrivilege(ctx context.Context, in *PrivilegeRequest, opts ...grpc.CallOption) (*PrivilegeResponse, error)
 	// ExportPolicy returns the users and roles, with the hashes of passwords and without the key that signs tokens.
 	ExportPolicy(ctx context.Context, in *ExportPolicyRequest, opts ...grpc.CallOption) (*ExportPolicyResponse, error)
 	// ExportLeases returns a page of the leases that are not ending, or some of them, in order of ID.
@@ -1098,6 +1145,26 @@ func (c *adminClient) FinalizeUpgrade(ctx context.Context, in *FinalizeUpgradeRe
 	return out, nil
 }
 
+func (c *adminClient) GrantPrivilege(ctx context.Context, in *PrivilegeRequest, opts ...grpc.CallOption) (*PrivilegeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PrivilegeResponse)
+	err := c.cc.Invoke(ctx, Admin_GrantPrivilege_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) RevokePrivilege(ctx context.Context, in *PrivilegeRequest, opts ...grpc.CallOption) (*PrivilegeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PrivilegeResponse)
+	err := c.cc.Invoke(ctx, Admin_RevokePrivilege_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminClient) ExportPolicy(ctx context.Context, in *ExportPolicyRequest, opts ...grpc.CallOption) (*ExportPolicyResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ExportPolicyResponse)
@@ -1307,6 +1374,11 @@ type AdminServer interface {
 	// returns when that is durable. It may be repeated, and cannot be undone. The version then becomes
 	// active by itself; NodeInfo.cluster_versions shows the progress.
 	FinalizeUpgrade(context.Context, *FinalizeUpgradeRequest) (*FinalizeUpgradeResponse, error)
+	// GrantPrivilege gives a role a privilege, and returns when all nodes enforce that. It needs cluster version 16, and
+	// may be repeated.
+	GrantPrivilege(context.Context, *PrivilegeRequest) (*PrivilegeResponse, error)
+	// RevokePrivilege takes a privilege from a role, and returns when all nodes enforce that. It may be repeated.
+	RevokePrivilege(context.Context, *PrivilegeRequest) (*PrivilegeResponse, error)
 	// ExportPolicy returns the users and roles, with the hashes of passwords and without the key that signs tokens.
 	ExportPolicy(context.Context, *ExportPolicyRequest) (*ExportPolicyResponse, error)
 	// ExportLeases returns a page of the leases that are not ending, or some of them, in order of ID.
@@ -1407,6 +1479,12 @@ func (UnimplementedAdminServer) AdvanceRevision(context.Context, *AdvanceRevisio
 }
 func (UnimplementedAdminServer) FinalizeUpgrade(context.Context, *FinalizeUpgradeRequest) (*FinalizeUpgradeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method FinalizeUpgrade not implemented")
+}
+func (UnimplementedAdminServer) GrantPrivilege(context.Context, *PrivilegeRequest) (*PrivilegeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GrantPrivilege not implemented")
+}
+func (UnimplementedAdminServer) RevokePrivilege(context.Context, *PrivilegeRequest) (*PrivilegeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RevokePrivilege not implemented")
 }
 func (UnimplementedAdminServer) ExportPolicy(context.Context, *ExportPolicyRequest) (*ExportPolicyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ExportPolicy not implemented")
@@ -1834,6 +1912,42 @@ func _Admin_FinalizeUpgrade_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_GrantPrivilege_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PrivilegeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).GrantPrivilege(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_GrantPrivilege_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).GrantPrivilege(ctx, req.(*PrivilegeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_RevokePrivilege_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PrivilegeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).RevokePrivilege(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_RevokePrivilege_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).RevokePrivilege(ctx, req.(*PrivilegeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Admin_ExportPolicy_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ExportPolicyRequest)
 	if err := dec(in); err != nil {
@@ -2190,6 +2304,14 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "FinalizeUpgrade",
 			Handler:    _Admin_FinalizeUpgrade_Handler,
+		},
+		{
+			MethodName: "GrantPrivilege",
+			Handler:    _Admin_GrantPrivilege_Handler,
+		},
+		{
+			MethodName: "RevokePrivilege",
+			Handler:    _Admin_RevokePrivilege_Handler,
 		},
 		{
 			MethodName: "ExportPolicy",

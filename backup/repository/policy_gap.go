@@ -125,6 +125,10 @@ func describeDifference(earlier, later *auth.Policy) string {
 		other := later.Role(role.Name)
 		return other != nil && !slices.EqualFunc(role.Permissions, other.Permissions, isSamePermission)
 	}))
+	list("roles with other privileges", roles(earlier, func(role auth.Role) bool {
+		other := later.Role(role.Name)
+		return other != nil && role.Privileges != other.Privileges
+	}))
 	if len(texts) == 0 {
 		return "the changes undid each other, so the users and roles are the same before and after"
 	}

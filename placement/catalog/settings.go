@@ -69,6 +69,7 @@ type Setting struct {
 	Kind              SettingKind
 	Default, Min, Max int64  // of a duration in nanoseconds
 	Off               bool   // 0 is allowed as well, and turns off what the setting is about
+	RootOnly          bool   // the privilege operate may not change it, because it can lead to data or to more rights
 	Doc               string // what the value is: one line, without a full stop
 	// Since is the cluster version that has introduced the setting; 0: all nodes know it.
 	// An older node would ignore it.
@@ -115,7 +116,7 @@ var compactionText = textSetting{
 
 // settings has all settings in order of name. Bounds exclude only values that cannot work.
 var settings = []Setting{
-	{Name: AuthTokenTTL, Kind: SettingDuration, Default: int64(time.Hour), Min: int64(time.Second), Max: int64(30 * day),
+	{Name: AuthTokenTTL, RootOnly: true, Kind: SettingDuration, Default: int64(time.Hour), Min: int64(time.Second), Max: int64(30 * day),
 		Doc: "how long an auth token stays valid after login; each use renews the token on the node that receives it"},
 	{Name: BackupHold, Kind: SettingDuration, Default: int64(time.Hour), Min: int64(time.Second), Max: int64(30 * day), Off: true,
 		Doc: "how long beyond kv.retention to keep old versions for a lagging continuous backup; 0s disables the hold"},
@@ -133,7 +134,7 @@ var settings = []Setting{
 	{Name: KVTrustClocks, Kind: SettingText, text: &trustText,
 		Doc: "which results may rely on clocks to save a round trip: none (never), or reads, watches and the " +
 			"revisions of writes (always)"},
-	{Name: LogLevel, Kind: SettingText, text: &logLevelText,
+	{Name: LogLevel, RootOnly: true, Kind: SettingText, text: &logLevelText,
 		Doc: "minimum level that all nodes log; default follows each node's --log-level"},
 	{Name: LogSlowRequests, Kind: SettingDuration, Default: int64(time.Second), Min: int64(time.Millisecond), Max: int64(time.Hour), Off: true,
 		Doc: "latency above which a request is logged with the time spent in each stage; 0s disables slow request " +

@@ -178,7 +178,7 @@ func (s *splitKeySearch) refusal(loadMoves bool) string {
 	key, weight := s.hottestKey()
 	switch share := weight / s.total.sum(); {
 	case share > 1-sideShareMax:
-		return fmt.Sprintf("key %s gets %.0f %% of the load", shard.AbbreviateKey(key), share*100)
+		return fmt.Sprintf("key %s gets %.0f %% of the load", shard.QuoteKey(key), share*100)
 	case loadMoves:
 		return "its load moves from key to key, and would have left one side of a split"
 	}

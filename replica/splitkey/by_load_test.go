@@ -50,13 +50,13 @@ func TestByLoad(t *testing.T) {
 		{"too few", each(63, 'b', 'x'), "", "", "too few requests"},
 		{"uniform", each(400, 'b', 'x'), "\x02l", "\x02n", ""},
 		{"in one half of the span", each(400, 'b', 'd'), "\x02b900", "\x02c100", ""},
-		{"one hot key alone", times(200, "\x02k", ""), "", "", "key k gets 100 % of the load"},
-		{"one hot key and a few others", slices.Concat(times(200, "\x02k", ""), each(200, 'b', 'x')), "", "", "key k gets 50 % of the load"},
+		{"one hot key alone", times(200, "\x02k", ""), "", "", `key "k" gets 100 % of the load`},
+		{"one hot key and a few others", slices.Concat(times(200, "\x02k", ""), each(200, 'b', 'x')), "", "", `key "k" gets 50 % of the load`},
 		{"a hot key with a third", slices.Concat(times(90, "\x02k", ""), each(210, 'b', 'x')), "\x02k", "\x02m", ""},
 		{"one hot key at the start, half of the load", slices.Concat(times(200, "\x02b", ""), each(200, 'c', 'x')), "\x02c", "\x02c", ""},
-		{"a hot key that is all but a few", slices.Concat(times(390, "\x02b", ""), each(10, 'c', 'x')), "", "", "key b gets 98 % of the load"},
+		{"a hot key that is all but a few", slices.Concat(times(390, "\x02b", ""), each(10, 'c', 'x')), "", "", `key "b" gets 98 % of the load`},
 		{"two hot keys", slices.Concat(times(200, "\x02k", ""), times(200, "\x02p", "")), "\x02p", "\x02p", ""},
-		{"two hot keys, not alike", slices.Concat(times(300, "\x02k", ""), times(100, "\x02p", "")), "", "", "key k gets 75 % of the load"},
+		{"two hot keys, not alike", slices.Concat(times(300, "\x02k", ""), times(100, "\x02p", "")), "", "", `key "k" gets 75 % of the load`},
 		{"two hot keys, side by side", slices.Concat(each(100, 'b', 'x'), times(200, "\x02k", ""), times(200, "\x02k\x00", "")), "\x02k\x00", "\x02k\x00", ""},
 		{"short scans", slices.Concat(times(100, "\x02c", "\x02d"), times(100, "\x02e", "\x02g"), times(100, "\x02l", "\x02m"), times(100, "\x02r", "\x02x")), "\x02l", "\x02l", ""},
 		{"no scan is cut", slices.Concat(times(100, "\x02c", "\x02ka"), times(100, "\x02kbc", "")), "\x02kb", "\x02kb", ""},
@@ -68,7 +68,7 @@ func TestByLoad(t *testing.T) {
 		{"keys in their order", slices.Concat(late(each(200, 'c', 'f'), false), late(each(200, 'f', 'i'), true)), "", "", "its load moves"},
 		{"keys in their order, besides others", slices.Concat(late(each(100, 'c', 'f'), false), late(each(100, 'f', 'i'), true), each(200, 'k', 'x')), "\x02k", "\x02k", ""},
 		{"what is outside does not count", slices.Concat(times(1000, "\x02a", ""), times(100, "\x02a", "\x02b"), each(400, 'b', 'x')), "\x02l", "\x02n", ""},
-		{"all at the start", times(200, "\x02b", ""), "", "", "key b gets 100 % of the load"},
+		{"all at the start", times(200, "\x02b", ""), "", "", `key "b" gets 100 % of the load`},
 	} {
 		at, refusal := ByLoad(c.sample, testSpan)
 		if string(at) < c.from || string(at) > c.to || !strings.Contains(refusal, c.refusal) || (at == nil) != (refusal != "") {

@@ -125,7 +125,7 @@ func (k *BySize) refusal() string {
 	case k.Bytes == 0:
 		return "it is empty"
 	case k.largestKeyBytes > k.Bytes/3:
-		return fmt.Sprintf("key %s has %.0f %% of the bytes", shard.AbbreviateKey(k.largestKey), share*100)
+		return fmt.Sprintf("key %s has %.0f %% of the bytes", shard.QuoteKey(k.largestKey), share*100)
 	}
 	return "its keys are too long for a shard to start at"
 }

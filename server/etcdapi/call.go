@@ -83,7 +83,8 @@ func (s *Server) admit(c *rpc.Call, request proto.Message) error {
 	if err := s.standby.checkRequest(c, request); err != nil {
 		return err
 	}
-	if !permits(c.Caller.Rights(), request) {
+	rights := c.Caller.Rights()
+	if !permits(rights, request) && !rights.HasPrivilege(rpc.Table[c.Method.Name].Privileges()) {
 		return deny(c, c.Method.Name, request)
 	}
 	if err := checkMemberLimits(s.cfg.MemberLimits, request); err != nil {

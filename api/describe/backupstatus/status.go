@@ -123,7 +123,7 @@ func ResumeAdvice(resume string) string {
 
 // PrefixRestore describes one of the restores of prefixes in a status.
 func PrefixRestore(s *pb.BackupStatus, p *pb.PrefixRestore) *Condition {
-	c := &Condition{What: fmt.Sprintf("the prefix \"%s\" is partly restored from %s", shard.AbbreviateKey(shard.UserKey(p.Target)), printable(p.Description))}
+	c := &Condition{What: fmt.Sprintf("the prefix %s is partly restored from %s", shard.QuoteKey(shard.UserKey(p.Target)), printable(p.Description))}
 	if len(p.Target) == 0 {
 		c.What = "the cluster, whose keys are being replaced, is partly restored from " + printable(p.Description)
 	}
@@ -152,7 +152,7 @@ func command(text string) string {
 	if text == "" {
 		return "the same command"
 	}
-	return "`" + printable(text) + "`"
+	return "`" + strings.ReplaceAll(printable(text), "`", `\x60`) + "`"
 }
 
 // printable keeps a text from another process from breaking a line, or from steering a terminal.

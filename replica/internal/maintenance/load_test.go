@@ -107,7 +107,7 @@ func TestSplitSuggestionByLoad(t *testing.T) {
 		t.Errorf("long after a split: %s", w)
 	}
 	r.serveGets(windowLength*(windowsKept+1), 1000, func(int) string { return "\x02c" })
-	if w := suggestion(); w != "load: key c gets 100 % of the load" {
+	if w := suggestion(); w != `load: key "c" gets 100 % of the load` {
 		t.Errorf("%s", w)
 	}
 	h.SetSplitLoad(1001)

@@ -165,7 +165,7 @@ func TestOneKeyHasTheBytes(t *testing.T) {
 	r.put("\x02huge", strings.Repeat("v", 100<<10))
 	r.fill(20, 100, "k")
 	h.env.Advance(2 * time.Second)
-	if w := r.SplitSuggestion(true); len(w.Key) != 0 || w.Reason != SplitBySize || !strings.HasPrefix(w.Refusal, "key huge has 96 % of the bytes") {
+	if w := r.SplitSuggestion(true); len(w.Key) != 0 || w.Reason != SplitBySize || !strings.HasPrefix(w.Refusal, `key "huge" has 96 % of the bytes`) {
 		t.Errorf("%+v", w)
 	}
 	// Once there are enough other keys, one is good.

@@ -84,8 +84,15 @@ func (v *clusterView) shardStartingAt(key []byte) (*pb.ShardInfo, error) {
 		return sh, err
 	}
 	d := sh.Descriptor_
-	return nil, invalidf("key", "\"%s\" is not a shard boundary; it is inside shard %d, which covers [%s, %s); run `kiloraft shard list -o json` to see where each shard starts",
-		shard.AbbreviateKey(key), d.Id, cmp.Or(shard.AbbreviateKey(d.Start), "–"), cmp.Or(shard.AbbreviateKey(d.End), "–"))
+	return nil, invalidf("key", "%s is not a shard boundary; it is inside shard %d, which covers [%s, %s); run `kiloraft shard list -o json` to see where each shard starts",
+		shard.QuoteKey(key), d.Id, quoteBound(d.Start), quoteBound(d.End))
+}
+
+func quoteBound(key []byte) string {
+	if len(key) <= 1 {
+		return "–"
+	}
+	return shard.QuoteKey(key)
 }
 
 // unsplitAll makes the start keys of shards mergeable. It repeats that until ctx ends, with the descriptors of a new view.

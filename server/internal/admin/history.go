@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 
+	"github.com/kiloraft/kiloraft/access/limits"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 )
 
@@ -11,8 +12,14 @@ func (s *Service) History(ctx context.Context, q *pb.HistoryRequest) (*pb.Histor
 	return s.cfg.History.History(ctx, q)
 }
 
-// HeatMap returns reads and writes by key and time.
+// HeatMap returns reads and writes by key and time. A map of a prefix would let a caller search for the hot keys.
 func (s *Service) HeatMap(ctx context.Context, q *pb.HeatMapRequest) (*pb.HeatMapResponse, error) {
+	if len(q.Prefix) > 0 {
+		span := limits.Target{Prefix: string(q.Prefix)}.Span()
+		if err := requireReadable(ctx, span, "the heat map of a prefix", "leave the prefix out"); err != nil {
+			return nil, err
+		}
+	}
 	return s.cfg.History.HeatMap(ctx, q)
 }
 

@@ -49,7 +49,7 @@ func (s *Service) checkNoMergeAt(ctx context.Context, keys [][]byte) error {
 	}
 	for _, op := range operations {
 		if op.State == catalog.OperationRunning && op.Merge != nil && slices.ContainsFunc(keys, func(key []byte) bool { return bytes.Equal(key, op.Merge.Key) }) {
-			return notReadyf("operation %d is removing the shard boundary at \"%s\"; wait for it to finish, or run `kiloraft ops cancel %d`", op.ID, shard.AbbreviateKey(op.Merge.Key), op.ID)
+			return notReadyf("operation %d is removing the shard boundary at %s; wait for it to finish, or run `kiloraft ops cancel %d`", op.ID, shard.QuoteKey(op.Merge.Key), op.ID)
 		}
 	}
 	return nil
@@ -103,8 +103,8 @@ func (s *Service) checkNoLimitAt(ctx context.Context, keys ...[]byte) error {
 	needed := set.Borders()
 	for _, key := range keys {
 		if target, found := needed[string(shard.UserKey(key))]; found {
-			return invalidf("key", "\"%s\" is a boundary of %v, which needs its own shards because it has a limit; to release it, run `kiloraft limit remove %s`",
-				shard.AbbreviateKey(shard.UserKey(key)), target, target.Argument())
+			return invalidf("key", "%s is a boundary of %v, which needs its own shards because it has a limit; to release it, run `kiloraft limit remove %s`",
+				shard.QuoteKey(shard.UserKey(key)), target, target.Argument())
 		}
 	}
 	return err

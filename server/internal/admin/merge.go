@@ -94,7 +94,7 @@ func (v *clusterView) planMerge(key []byte, policy placement.MergePolicy) (*pb.M
 	f.Merging = policy
 	before := slices.IndexFunc(f.Shards, func(s *placement.Shard) bool { return slices.Equal(s.Descriptor.Span.End, key) })
 	if before < 0 || f.shard(right.Descriptor_.Id) == nil {
-		return nil, &shard.NotReadyError{Reason: fmt.Sprintf("no known shard ends at \"%s\"; try again", shard.AbbreviateKey(key))}
+		return nil, &shard.NotReadyError{Reason: fmt.Sprintf("no known shard ends at %s; try again", shard.QuoteKey(key))}
 	}
 	pair := placement.NewPair(f.Shards[before], f.shard(right.Descriptor_.Id))
 	left, p := &pair.Left.Descriptor, placement.NewPlan(f.View, f.limits)

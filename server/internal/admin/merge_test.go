@@ -37,7 +37,7 @@ func TestPlanMerge(t *testing.T) {
 		{"on other nodes", newPairView(nil, nil, 1, 2, 4), "m", 0, "[move 3 from 4 to 3] []"},
 		{"with more voters", newPairView(nil, nil, 1, 2, 3, 4), "m", 0, "[remove-replica 3 from 4 to 0] []"},
 		{"while a replica moves", withLearner(newPairView(nil, nil, 1, 2, 3), 4), "m", 0, "[] [waiting until the replicas of shard 2 have moved]"},
-		{"no border", newPairView(nil, nil, 1, 2, 3), "n", 0, `key "n" is not a shard boundary; it is inside shard 3, which covers [m, –)`},
+		{"no border", newPairView(nil, nil, 1, 2, 3), "n", 0, `key "n" is not a shard boundary; it is inside shard 3, which covers ["m", –)`},
 		{"too large", newPairView(nil, nil, 1, 2, 3), "m", 89, "shards 2 and 3 cannot be merged: together they have about 90 B, and would be split again above 89 B"},
 		{"a silent node", newPairView(nil, []uint64{4}, 1, 2, 4), "m", 0, "shard 3 has a replica on node 4, which is unreachable"},
 		{"a node that leaves", newPairView(map[shard.NodeID]shard.NodeState{3: shard.Decommissioning}, nil, 1, 2, 3), "m", 0, "node 3, which is being decommissioned"},

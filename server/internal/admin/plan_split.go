@@ -112,8 +112,12 @@ func (v *clusterView) halvesOfLastSplit(sh *pb.ShardInfo) (left, right *pb.Descr
 	return nil, nil
 }
 
-// divide fills in the rest of a division, and returns its parts.
+// divide fills in the rest of a division, and returns its parts. Their bounds come from the keys, and every client
+// would see them after the split.
 func (r *usageReader) divide(ctx context.Context, v *clusterView, d splitkey.Division) ([]splitkey.Part, error) {
+	if err := requireReadable(ctx, d.Span, "a split by size", "pass the split key with --at"); err != nil {
+		return nil, err
+	}
 	shards, _ := v.shardsOf(d.Span)
 	for _, sh := range shards {
 		if start := sh.Descriptor_.Start; bytes.Compare(start, d.Span.Start) > 0 {

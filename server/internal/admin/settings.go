@@ -26,6 +26,9 @@ func (s *Service) ListSettings(ctx context.Context, _ *pb.ListSettingsRequest) (
 // SetSetting writes a setting to the meta shard. All nodes apply it within seconds.
 func (s *Service) SetSetting(ctx context.Context, q *pb.SetSettingRequest) (*pb.SetSettingResponse, error) {
 	setting, err := catalog.FindSetting(q.Name)
+	if err == nil && setting.RootOnly {
+		err = requireRoot(ctx, "a change of "+setting.Name)
+	}
 	if err == nil {
 		err = setting.CheckVersion(s.cfg.Node.ClusterVersions())
 	}

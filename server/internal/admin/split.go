@@ -63,7 +63,7 @@ func splitKeys(users [][]byte) (keys [][]byte, err error) {
 	slices.SortFunc(keys, bytes.Compare)
 	for i := 1; i < len(keys); i++ {
 		if bytes.Equal(keys[i-1], keys[i]) {
-			return nil, shard.InputSplitKeys.Invalidf("names \"%s\" twice", shard.FormatKey(keys[i]))
+			return nil, shard.InputSplitKeys.Invalidf("names %s twice", shard.QuoteKey(keys[i]))
 		}
 	}
 	return keys, nil
@@ -107,7 +107,7 @@ func (s *Service) planSplits(ctx context.Context, v *clusterView, id uint64, key
 		split := shard.Split{Shard: d.ID, Epoch: d.Epoch, Key: keys[i], Child: shard.ID(1) << 62}
 		parent, child, err := split.Apply(&d)
 		if invalid, ok := errors.AsType[*shard.InvalidError](err); ok {
-			return nil, invalidf(invalid.Field, "\"%s\" %s", shard.AbbreviateKey(keys[i]), invalid.Reason)
+			return nil, invalidf(invalid.Field, "%s %s", shard.QuoteKey(keys[i]), invalid.Reason)
 		}
 		if err != nil {
 			return nil, err
@@ -142,7 +142,7 @@ func (v *clusterView) shardToSplit(id uint64, key []byte) (*pb.ShardInfo, error)
 			return shards[i], nil
 		}
 	}
-	return nil, &shard.NotReadyError{Reason: fmt.Sprintf("no known shard covers \"%s\"; try again", shard.FormatKey(key))}
+	return nil, &shard.NotReadyError{Reason: fmt.Sprintf("no known shard covers %s; try again", shard.QuoteKey(key))}
 }
 
 // splitAll splits shards until one starts at each key. It repeats that until ctx ends. The first round has the caller's view,

@@ -57,6 +57,9 @@ func (s *Standby) status(r *pb.Record, err error) (*pb.Status, error) {
 // Get returns the record.
 func (s *Standby) Get(ctx context.Context, q *pb.GetRequest) (*pb.Status, error) {
 	if q.Settle {
+		if err := requireRoot(ctx, "completing a change of the standby"); err != nil {
+			return nil, err
+		}
 		return s.status(standbykeeper.Settle(commander{ctx, s.admin}))
 	}
 	return s.status(standbykeeper.Read(commander{ctx, s.admin}))

@@ -25,6 +25,7 @@ type about struct {
 	User       string `json:"user,omitempty"`
 	Role       string `json:"role,omitempty"`
 	Access     string `json:"access,omitempty"`
+	Privilege  string `json:"privilege,omitempty"`
 	Key        string `json:"key,omitempty"`
 	RangeEnd   string `json:"range_end,omitempty"`
 	Keys       int    `json:"keys,omitempty"` // of a split, if there are more than Key
@@ -65,7 +66,7 @@ func (e *Event) about() about {
 	return a
 }
 
-// takePolicy takes the names and ranges of a request to etcd's Auth service.
+// takePolicy takes the names and ranges of a request that changes users or roles.
 func (a *about) takePolicy(request any) {
 	switch q := request.(type) {
 	case *etcdpb.AuthUserAddRequest:
@@ -87,6 +88,8 @@ func (a *about) takePolicy(request any) {
 		a.Key, a.RangeEnd = text(q.Perm.GetKey()), text(q.Perm.GetRangeEnd())
 	case *etcdpb.AuthRoleRevokePermissionRequest:
 		a.Role = text(q.Role) // takeKeys has the range
+	case *pb.PrivilegeRequest:
+		a.Role, a.Privilege = text(q.Role), text(q.Privilege)
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"log/slog"
 	"strings"
 	"time"
+
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 )
 
 // InNodeLog returns the Log of a node that has no file for it. As in etcd, the node's own log then has the refused
@@ -14,7 +16,8 @@ func InNodeLog(logger *slog.Logger) *Log {
 }
 
 func (l *Log) recordInNodeLog(ctx context.Context, e *Event) {
-	if !strings.HasPrefix(e.Action, "/etcdserverpb.Auth/") {
+	_, changesPrivilege := e.Request.(*pb.PrivilegeRequest)
+	if !changesPrivilege && !strings.HasPrefix(e.Action, "/etcdserverpb.Auth/") {
 		return
 	}
 	level, message := slog.LevelInfo, "changed users or roles"
@@ -34,6 +37,7 @@ func (l *Log) recordInNodeLog(ctx context.Context, e *Event) {
 	line := e.line()
 	for _, f := range [][2]string{
 		{"action", line.Action}, {"user", line.About.User}, {"role", line.About.Role}, {"access", line.About.Access},
+		{"privilege", line.About.Privilege},
 		{"remote", line.Who.Address}, {"by", line.Who.User}, {"certificate", line.Who.Certificate},
 		{"outcome", line.Outcome}, {"error", line.Error},
 	} {

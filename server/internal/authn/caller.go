@@ -106,6 +106,13 @@ func (c Caller) IsOperator() bool {
 	return rights.IsRoot() && (c.hasTrustedRole() || c.PortKind() == InsecurePort || c.IsClientOnPeerPort())
 }
 
+// MayBackUp reports whether the caller is an operator, or a user with the privilege backup. The streams of its backups
+// are exempt from rates, or they would use up those of the tenants.
+func (c Caller) MayBackUp() bool {
+	rights := c.Rights()
+	return c.IsOperator() || (!rights.IsRoot() && rights.HasPrivilege(auth.Backup))
+}
+
 // Address returns the address of the caller, or nil.
 func (c Caller) Address() net.Addr { return c.address }
 

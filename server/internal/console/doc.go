@@ -28,8 +28,10 @@
 // # Cost
 //
 // A page polls only while its tab is visible. The overview asks every 3 s, and 1 ms later for each shard, because a
-// status has all leaders report. A node's viewers share one examination of the doctor. Package history has the last
-// hour. The tree of keys reads 50 rows a page, and counts small prefixes exactly. A watch that gets too many changes
+// status has all leaders report. A node's viewers share one examination of the doctor, and those who may not read all keys
+// another. Package history has the last hour.
+//
+// The tree of keys reads 50 rows a page, and counts small prefixes exactly. A watch that gets too many changes
 // rests for 2 s, and goes on at the newest revision. It covers one readable part of a prefix at a time.
 //
 // # Files

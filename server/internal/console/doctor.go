@@ -5,8 +5,10 @@ import (
 	"time"
 
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/api/redact"
 	"github.com/kiloraft/kiloraft/server/doctor"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 )
@@ -65,7 +67,11 @@ func (c *console) doctor(ctx context.Context, route string) (report, error) {
 	if err != nil {
 		return report{}, err
 	}
-	r, err := c.Doctor.report(ctx)
+	examiner := c.Doctor.full
+	if redact.NewFilter(caller.Rights(), nil) != nil {
+		examiner = c.Doctor.keyless
+	}
+	r, err := examiner.report(ctx)
 	if lost := caller.Check(ctx); lost != nil {
 		return report{}, lost
 	}
@@ -84,7 +90,15 @@ type DoctorConfig struct {
 // Doctor examines the cluster for all viewers of a node, so their number does not change the cost. It does nothing while nobody asks.
 // It is safe for concurrent use.
 type Doctor struct {
-	cfg DoctorConfig
+	full *examiner
+	// keyless serves all viewers who may not read some keys. It sees none itself, so its findings cannot quote one.
+	keyless *examiner
+}
+
+// examiner keeps the last report for one kind of viewer.
+type examiner struct {
+	cfg    DoctorConfig
+	filter *redact.Filter // nil: it sees all keys
 
 	lock              chan struct{} // a mutex for which a viewer can stop waiting; it guards the fields below
 	last              report
@@ -92,10 +106,15 @@ type Doctor struct {
 }
 
 // NewDoctor returns a Doctor that has examined nothing yet.
-func NewDoctor(cfg DoctorConfig) *Doctor { return &Doctor{cfg: cfg, lock: make(chan struct{}, 1)} }
+func NewDoctor(cfg DoctorConfig) *Doctor {
+	return &Doctor{
+		full:    &examiner{cfg: cfg, lock: make(chan struct{}, 1)},
+		keyless: &examiner{cfg: cfg, filter: redact.NewFilter(nil, nil), lock: make(chan struct{}, 1)},
+	}
+}
 
 // report returns the last report, or a new one if that has expired.
-func (d *Doctor) report(ctx context.Context) (report, error) {
+func (d *examiner) report(ctx context.Context) (report, error) {
 	select {
 	case d.lock <- struct{}{}:
 		defer func() { <-d.lock }()
@@ -113,7 +132,7 @@ func (d *Doctor) report(ctx context.Context) (report, error) {
 }
 
 // examine does not end with the viewer who has caused it, because others wait for the result.
-func (d *Doctor) examine() error {
+func (d *examiner) examine() error {
 	ctx, cancel := context.WithCancel(authn.NewContext(context.Background(), authn.Trusted))
 	defer cancel()
 	go func() {
@@ -123,7 +142,7 @@ func (d *Doctor) examine() error {
 		case <-ctx.Done():
 		}
 	}()
-	sample, found, err := doctor.Examine(ctx, doctor.Config{Cluster: localCluster{d.cfg.Cluster()}, Plaintext: d.cfg.Plaintext,
+	sample, found, err := doctor.Examine(ctx, doctor.Config{Cluster: localCluster{d.cfg.Cluster(), d.filter}, Plaintext: d.cfg.Plaintext,
 		ErrorText: func(err error) string { return status.Convert(err).Message() }})
 	if err != nil {
 		return err
@@ -136,39 +155,48 @@ func (d *Doctor) examine() error {
 }
 
 // localCluster is the node's own service as a doctor.Cluster.
-type localCluster struct{ service pb.ClusterServer }
+type localCluster struct {
+	service pb.ClusterServer
+	filter  *redact.Filter
+}
 
 // StatusWithShards implements doctor.Cluster.
 func (c localCluster) StatusWithShards(ctx context.Context) (*pb.StatusResponse, error) {
-	return ask(ctx, c.service.Status, &pb.StatusRequest{Shards: true})
+	return ask(ctx, c.filter, c.service.Status, &pb.StatusRequest{Shards: true})
 }
 
 // ListOperations implements doctor.Cluster.
 func (c localCluster) ListOperations(ctx context.Context) (*pb.ListOperationsResponse, error) {
-	return ask(ctx, c.service.ListOperations, &pb.ListOperationsRequest{})
+	return ask(ctx, c.filter, c.service.ListOperations, &pb.ListOperationsRequest{})
 }
 
 // ListSettings implements doctor.Cluster.
 func (c localCluster) ListSettings(ctx context.Context) (*pb.ListSettingsResponse, error) {
-	return ask(ctx, c.service.ListSettings, &pb.ListSettingsRequest{})
+	return ask(ctx, c.filter, c.service.ListSettings, &pb.ListSettingsRequest{})
 }
 
 // ExplainPlacement implements doctor.Cluster.
 func (c localCluster) ExplainPlacement(ctx context.Context, shard, node uint64) (*pb.ExplainPlacementResponse, error) {
-	return ask(ctx, c.service.ExplainPlacement, &pb.ExplainPlacementRequest{Shard: shard, Node: node})
+	return ask(ctx, c.filter, c.service.ExplainPlacement, &pb.ExplainPlacementRequest{Shard: shard, Node: node})
 }
 
 // Callers lets the doctor name callers.
 func (c localCluster) Callers(ctx context.Context, q *pb.CallersRequest) (*pb.CallersResponse, error) {
 	if diagnosis, ok := c.service.(pb.DiagnosisServer); ok {
-		return ask(ctx, diagnosis.Callers, q)
+		return ask(ctx, c.filter, diagnosis.Callers, q)
 	}
 	return new(pb.CallersResponse), nil
 }
 
-// ask calls a method for at most questionTimeout.
-func ask[Q, R any](ctx context.Context, method func(context.Context, Q) (R, error), request Q) (R, error) {
+// ask calls a method for at most questionTimeout, and filters its outcome.
+func ask[Q any, R proto.Message](
+	ctx context.Context, filter *redact.Filter, method func(context.Context, Q) (R, error), request Q,
+) (none R, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, questionTimeout)
 	defer cancel()
-	return method(ctx, request)
+	response, err := method(ctx, request)
+	if err != nil {
+		return none, filter.Error(err)
+	}
+	return filter.Message(response).(R), nil
 }

@@ -29,9 +29,9 @@ func (c *sampledCluster) Status(context.Context, *pb.StatusRequest) (*pb.StatusR
 	return &pb.StatusResponse{Nodes: 1, NodesLive: 1, Shards: c.shards}, nil
 }
 
-func newTestDoctor(shards uint64) (*Doctor, *sampledCluster) {
+func newTestDoctor(shards uint64) (*examiner, *sampledCluster) {
 	c := &sampledCluster{shards: shards, stopping: make(chan struct{})}
-	return NewDoctor(DoctorConfig{Cluster: func() pb.ClusterServer { return c }, Stopping: c.stopping}), c
+	return NewDoctor(DoctorConfig{Cluster: func() pb.ClusterServer { return c }, Stopping: c.stopping}).full, c
 }
 
 func TestViewersShareAnExamination(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/kiloraft/kiloraft/access/auth"
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/node/incident"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
@@ -38,6 +39,7 @@ type identity struct {
 	Root        bool       `json:"root"`
 	Certificate string     `json:"certificate"` // its common name, also if it is refused
 	Readable    []keyRange `json:"readable"`
+	Monitor     bool       `json:"monitor"` // the caller may see the pages about the cluster
 }
 
 // keyRange is a span of keys as etcd's API takes it.
@@ -79,6 +81,7 @@ func (c *console) whoAmI(ctx context.Context, route string) (identity, error) {
 
 func (who *identity) admit(caller authn.Caller) {
 	who.Admitted, who.User, who.Root = true, caller.User(), caller.Rights().IsRoot()
+	who.Monitor = caller.Rights().HasPrivilege(auth.Monitor)
 	for start, end := range caller.Rights().Readable() {
 		if end == nil {
 			end = []byte{0}

@@ -1,9 +1,12 @@
 package rpc
 
-import "github.com/kiloraft/kiloraft/network/certs"
+import (
+	"github.com/kiloraft/kiloraft/access/auth"
+	"github.com/kiloraft/kiloraft/network/certs"
+)
 
 // Rule says who may call an RPC, and how the node treats its calls. The zero value admits nobody.
-type Rule uint16
+type Rule uint32
 
 const (
 	// A rule has one role. It decides for callers that are no users: admins, nodes, and everybody while authentication
@@ -23,6 +26,13 @@ const (
 	// `kiloraft status` must work without the meta shard.
 	UnlessInsecure
 
+	// A rule may name privileges. A user who has one of them passes it in place of root and of an admin, and root has
+	// them all. Only unary methods may have them, because the gate filters the response (package redact).
+
+	Monitor
+	Operate
+	Backup
+
 	WhileFounding  // a new cluster serves it before it is replicated, as it does with Nodes and NoIdentity
 	WithoutCluster // a node with an empty store serves it; this includes WhileFounding
 	Introduces     // members that share a secret serve it to callers without a certificate
@@ -39,6 +49,25 @@ const (
 
 // Has reports whether the rule has any of some flags.
 func (r Rule) Has(flags Rule) bool { return r&flags != 0 }
+
+// Privileges returns those of which a user needs one.
+func (r Rule) Privileges() (privileges auth.Privileges) {
+	if r.Has(Monitor) {
+		privileges |= auth.Monitor
+	}
+	if r.Has(Operate) {
+		privileges |= auth.Operate
+	}
+	if r.Has(Backup) {
+		privileges |= auth.Backup
+	}
+	return privileges
+}
+
+// AdmitsUser reports whether the rights of a user suffice.
+func (r Rule) AdmitsUser(rights *auth.Rights) bool {
+	return r.Has(AnyUser) || rights.IsRoot() || rights.HasPrivilege(r.Privileges())
+}
 
 // Admits reports whether the rule's role includes that of a certificate.
 func (r Rule) Admits(role certs.Role) bool {

@@ -219,6 +219,10 @@ const (
 	CrossSitePut                Bug = "cross-site-put: the Origin is not checked"
 	ReboundHost                 Bug = "rebound-host: a browser's Host is not checked"
 	KeyAsHTML                   Bug = "key-as-html: the console makes HTML of text"
+	AnyPrivilegeSuffices        Bug = "any-privilege-suffices: one privilege opens the calls of all"
+	NodeHasPrivileges           Bug = "node-has-privileges: a node with a user's token changes the cluster"
+	ErrorShowsKeys              Bug = "error-shows-keys: errors are not filtered for a user with a privilege"
+	FindingsShared              Bug = "findings-shared: the console shows root's findings to a monitor"
 	SystemScan                  Bug = "system-scan: clients read all system records"
 	DeleteRangeUnread           Bug = "prev-kv: a native delete-range needs no read"
 	ElseUnchecked               Bug = "nested-txn: a batch's second list is not checked"
@@ -490,6 +494,7 @@ func Bugs() []Bug {
 		DryRunOfOldState, DryRunKept, DryRunReadsStaleCache, DryRunLeavesStaleCache, CompareByPartialLog,
 		DamageServed, DamageLeads, DamageForgotten, DamageCopied, LeaderAlwaysRight,
 		GatewayAsNode, CrossSitePut, ReboundHost, KeyAsHTML,
+		AnyPrivilegeSuffices, NodeHasPrivileges, ErrorShowsKeys, FindingsShared,
 		SystemScan, DeleteRangeUnread, ElseUnchecked, SessionTaken, SessionOfUserTaken,
 		PeerOnEtcdPort, ForeignRole, DisableOpens,
 		RestrictionIgnored, NoDecoy, IntentForgotten, ClientAsNode, OpenPeerPort, WALIgnored, ServedBeforeFence,

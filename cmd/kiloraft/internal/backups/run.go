@@ -60,7 +60,8 @@ func runCommand(cc *cli.Context) *cobra.Command {
 			"more than a minute ago. To turn off the backup and its alarm, run `kiloraft backup stop`.\n\n" +
 			"Each cluster needs its own backup location, although a restored cluster can continue to use the " +
 			"location it was restored from. The command creates the backup directory if necessary, but does not " +
-			"create parent directories or buckets. It requires an admin certificate or the root user.",
+			"create parent directories or buckets. It requires an admin certificate, or a user with the " +
+			"privilege backup or the root role.",
 		Example: `  kiloraft backup run --to ./backups --once
   kiloraft backup run --to s3://backups/production-1 --key-file backup.key --keep 30d`,
 		Args: noArguments,

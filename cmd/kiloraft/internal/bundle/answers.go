@@ -43,7 +43,7 @@ func (b *Bundle) addCluster(ctx context.Context, c *connection.Conn) {
 		for _, a := range answers {
 			messages = append(messages, a.message)
 		}
-		redact(messages)
+		anonymize(messages)
 	}
 	for name, a := range answers {
 		var text []byte

@@ -11,6 +11,6 @@
 //
 // Unless Config.ShowKeys is set it has no key and no name or address of a client either.
 // Every field of bytes or text is hidden,
-// except those that redact.go lists. So a new field is hidden until somebody lists it. The doctor sees the answers only
+// except those that package redact lists as public. So a new field is hidden until somebody lists it. The doctor sees the answers only
 // after that, so its findings cannot quote a key.
 package bundle

@@ -3,13 +3,13 @@ package bundle
 import (
 	"bytes"
 	"slices"
-	"strings"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/api/redact"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -24,7 +24,7 @@ func fill(t *testing.T, m protoreflect.Message) {
 		switch {
 		case f.IsMap() && f.MapValue().Kind() != protoreflect.DoubleKind:
 			t.Errorf("redact takes all maps for metrics, and %s is none", f.FullName())
-		case f.IsMap(), slices.Contains(shownFields, strings.TrimPrefix(string(f.FullName()), "kiloraft.v1.")):
+		case f.IsMap(), redact.ClassOf(f) == redact.Public:
 		case f.Message() != nil && f.IsList():
 			fill(t, m.Mutable(f).List().AppendMutable().Message())
 		case f.Message() != nil:
@@ -41,7 +41,7 @@ func TestEveryFieldIsHiddenUnlessItIsListed(t *testing.T) {
 	for _, m := range []proto.Message{&pb.StatusResponse{}, &pb.ListSettingsResponse{}, &pb.ListOperationsResponse{},
 		&pb.ExplainPlacementResponse{}, &pb.ListLimitsResponse{}, &pb.HistoryResponse{}, &pb.CallersResponse{}} {
 		fill(t, m.ProtoReflect())
-		redact([]proto.Message{m})
+		anonymize([]proto.Message{m})
 		if encoded, err := proto.Marshal(m); err != nil || len(encoded) == 0 || bytes.Contains(encoded, []byte("secret")) {
 			t.Errorf("%v: %v", m, err)
 		}
@@ -55,7 +55,7 @@ func TestLabelsKeepOrderAndEquality(t *testing.T) {
 			&pb.Limit{Prefix: []byte(b)}, &pb.Limit{User: c}, &pb.NodeInfo{Address: "n1:7400"}, (*pb.Setting)(nil)}
 	}
 	got, want := messages("orders/7", "users/", "zoe"), messages(label(1), label(2), label(3))
-	redact(got)
+	anonymize(got)
 	if !slices.EqualFunc(got, want, proto.Equal) {
 		t.Errorf("got %v, want %v", got, want)
 	}

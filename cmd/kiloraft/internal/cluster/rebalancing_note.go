@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/api/redact"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/placement/pins"
@@ -49,6 +50,9 @@ func rebalancingNote(ctx context.Context, c *connection.Conn, change manualChang
 
 func (m manualChange) note(infos []*kiloraftpb.PinInfo, balancesReplicas bool) string {
 	span := shard.Span{Start: m.before.GetStart(), End: m.before.GetEnd()}
+	if redact.IsHidden(span.Start) || redact.IsHidden(span.End) { // labels say nothing about prefixes
+		span, infos = shard.UserSpan(), nil
+	}
 	wanted, text := &pins.Pin{Prefix: coveringPrefix(span), Nodes: m.voters()}, replicasMoveText
 	if m.source == 0 {
 		wanted.Leader, text = m.target, leadersMoveText

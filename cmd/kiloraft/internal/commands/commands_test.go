@@ -209,7 +209,7 @@ func TestHelp(t *testing.T) {
 		"kv edit", "context", "context save", "context list", "context delete",
 		"debug bundle", "limit", "limit set", "limit list", "limit remove",
 		"user", "user add", "user delete", "user list", "user show", "user passwd", "user grant-role", "user revoke-role",
-		"role", "role add", "role delete", "role list", "role show", "role grant-permission", "role revoke-permission", "auth", "auth enable", "auth disable", "auth status"} {
+		"role", "role add", "role delete", "role list", "role show", "role grant-permission", "role revoke-permission", "role grant-privilege", "role revoke-privilege", "auth", "auth enable", "auth disable", "auth status"} {
 		t.Run(line, func(t *testing.T) {
 			r := clitest.Command{}.Run(t, append(strings.Fields(line), "--help")...)
 			if r.Code != cli.ExitDone || r.Stderr != "" {

@@ -55,6 +55,7 @@ var arguments = map[string]string{
 	"user add": "u:password", "user passwd": "u --new-user-password x", "user delete": "u", "user show": "u",
 	"user grant-role": "u r", "user revoke-role": "u r", "role add": "r", "role delete": "r", "role show": "r",
 	"role grant-permission": "r read k", "role revoke-permission": "r k",
+	"role grant-privilege": "r monitor", "role revoke-privilege": "r monitor",
 	"backup run": "--to backup", "restore": "--cancel --replace", "import etcd": "--snapshot etcd.db",
 	"standby run": "--from SOURCE", "standby verify": "--from SOURCE", "standby promote": "--from SOURCE",
 	"bench": "put", "bench ycsb": "a", "context save": "other", "context delete": "other",

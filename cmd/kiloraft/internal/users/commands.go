@@ -17,9 +17,10 @@ func Commands(cc *cli.Context) []*cobra.Command {
 			userAddCommand(cc), userDeleteCommand(cc), cli.ReadOnly(userListCommand(cc)),
 			cli.ReadOnly(userShowCommand(cc)), userPasswdCommand(cc),
 			userGrantRoleCommand(cc), userRevokeRoleCommand(cc)),
-		cli.Group("role", "Manage roles and their key permissions",
+		cli.Group("role", "Manage roles, their key permissions and their privileges",
 			roleAddCommand(cc), roleDeleteCommand(cc), cli.ReadOnly(roleListCommand(cc)),
-			cli.ReadOnly(roleShowCommand(cc)), roleGrantPermissionCommand(cc), roleRevokePermissionCommand(cc)),
+			cli.ReadOnly(roleShowCommand(cc)), roleGrantPermissionCommand(cc), roleRevokePermissionCommand(cc),
+			roleGrantPrivilegeCommand(cc), roleRevokePrivilegeCommand(cc)),
 		cli.Group("auth", "Enable or disable authentication", authEnableCommand(cc), authDisableCommand(cc),
 			cli.ReadOnly(authStatusCommand(cc))),
 	}

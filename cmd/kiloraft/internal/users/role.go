@@ -18,24 +18,28 @@ import (
 type roleRecord struct {
 	Role        string             `json:"role"`
 	Permissions []permissionRecord `json:"permissions"`
+	Privileges  []string           `json:"privileges"` // see addPrivileges
 }
 
 func readRole(ctx context.Context, c *connection.Conn, name string) (roleRecord, error) {
 	r, err := connection.ReadAuth(ctx, c, etcdpb.AuthClient.RoleGet, &etcdpb.AuthRoleGetRequest{Role: name})
 	if name == auth.Root && (err == nil || is(err, rpctypes.ErrGRPCRoleNotFound)) { // it has all keys, even if nobody has added it
-		return roleRecord{name, []permissionRecord{newPermissionRecord(rootPermission)}}, nil
+		return roleRecord{Role: name, Permissions: []permissionRecord{newPermissionRecord(rootPermission)}}, nil
 	}
-	return roleRecord{name, output.ConvertAll(r.GetPerm(), newPermissionRecord)}, err
+	return roleRecord{Role: name, Permissions: output.ConvertAll(r.GetPerm(), newPermissionRecord)}, err
 }
 
 func writeRoleTable(w io.Writer, roles []roleRecord) error {
 	var rows [][]string
 	for _, r := range roles {
-		if len(r.Permissions) == 0 {
+		if len(r.Permissions)+len(r.Privileges) == 0 {
 			rows = append(rows, []string{visible(r.Role), "none"})
 		}
 		for _, p := range r.Permissions {
 			rows = append(rows, []string{visible(r.Role), p.Access, p.text()})
+		}
+		for _, privilege := range r.Privileges {
+			rows = append(rows, []string{visible(r.Role), privilege, "(a privilege for the cluster)"})
 		}
 	}
 	return output.WriteTable(w, []string{"ROLE", "ACCESS", "KEYS"}, rows)
@@ -74,7 +78,7 @@ func roleDeleteCommand(cc *cli.Context) *cobra.Command {
 func roleListCommand(cc *cli.Context) *cobra.Command {
 	return withArguments(cc, &cobra.Command{
 		Use:   "list",
-		Short: "List all roles and their permissions",
+		Short: "List all roles, with their permissions and privileges",
 		Example: `  kiloraft role list
   kiloraft role list -o json`,
 	}, func(ctx context.Context, c *connection.Conn, _ subject) error {
@@ -83,6 +87,9 @@ func roleListCommand(cc *cli.Context) *cobra.Command {
 			return err
 		}
 		roles, err := readEach(ctx, c, list.Roles, readRole, rpctypes.ErrGRPCRoleNotFound)
+		if err == nil {
+			err = addPrivileges(ctx, c, roles)
+		}
 		if err != nil {
 			return err
 		}
@@ -94,8 +101,8 @@ func roleShowCommand(cc *cli.Context) *cobra.Command {
 	return withArguments(cc, &cobra.Command{
 		Use:     "show ROLE",
 		Aliases: []string{"get"},
-		Short:   "Show a role's permissions",
-		Long:    "Show a role's permissions. Users can view the roles that they have been granted.",
+		Short:   "Show a role's permissions and privileges",
+		Long:    "Show a role's permissions and privileges. Users can view the roles that they have been granted.",
 		Example: `  kiloraft role show reader
   kiloraft role show reader -o json`,
 	}, func(ctx context.Context, c *connection.Conn, s subject) error {
@@ -103,6 +110,10 @@ func roleShowCommand(cc *cli.Context) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return cc.Print(role, func(w io.Writer) error { return writeRoleTable(w, []roleRecord{role}) })
+		roles := []roleRecord{role}
+		if err := addPrivileges(ctx, c, roles); err != nil {
+			return err
+		}
+		return cc.Print(roles[0], func(w io.Writer) error { return writeRoleTable(w, roles) })
 	}, roleArgument)
 }

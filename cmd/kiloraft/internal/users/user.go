@@ -157,6 +157,9 @@ func userShowCommand(cc *cli.Context) *cobra.Command {
 			return err
 		}
 		roles, err := readEach(ctx, c, user.Roles, readRole, rpctypes.ErrGRPCRoleNotFound)
+		if err == nil {
+			err = addPrivileges(ctx, c, roles)
+		}
 		if err != nil {
 			return err
 		}

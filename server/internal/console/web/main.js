@@ -78,7 +78,7 @@ function bannerText(node, cause) {
 // showSession shows the login or the page, for a user who has changed. Nothing of the earlier user stays.
 function showSession() {
   leave();
-  const visible = !session.admitted ? [] : pages.filter((page) => !page.unlisted && (page.anyUser || session.root));
+  const visible = !session.admitted ? [] : pages.filter((page) => !page.unlisted && (page.anyUser || session.monitor));
   fill(document.getElementById('navigation'), visible.map((page) => h('a', { href: href(page.name) }, page.title)));
   fill(document.getElementById('user'), session.admitted && userControls(session, { onLogin: logIn, onLogout: logOut }));
   fill(main);

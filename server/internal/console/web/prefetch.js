@@ -4,4 +4,4 @@ import { prefetch } from './api.js';
 
 const opensOverview = /^#?\/?(overview)?(\?|$)/.test(location.hash);
 
-prefetch('WhoAmI').then((session) => session?.root && opensOverview && prefetch('Status'));
+prefetch('WhoAmI').then((session) => session?.monitor && opensOverview && prefetch('Status'));

@@ -114,7 +114,7 @@ export function forgetAddressOfOthers(user) {
 export async function route(main, session, { focus = false, justAnswered = false } = {}) {
   forgetAddressOfOthers(session.user);
   if (hasToken()) history.replaceState({ user: session.user }, '');
-  const { name = session.root ? 'overview' : 'keys', path, query } = readAddress();
+  const { name = session.monitor ? 'overview' : 'keys', path, query } = readAddress();
   const place = { path, query, address: location.hash };
   if (current?.page.name === name && current.navigate) return current.navigate(Object.assign(current.page, place));
 
@@ -141,9 +141,9 @@ export async function route(main, session, { focus = false, justAnswered = false
 async function moduleOf(entry, session, options) {
   const message = (title, ...text) => ({ show: (page) => page.root.append(heading(title), notice('info', text)) });
   if (!entry) return message('No such page', 'The console has no page at this address. ', h('a', { href: '#/' }, 'Go to the home page.'));
-  if (!entry.anyUser && !session.root) {
-    return message(entry.title, 'Only users with the root role can view this page, and ', h('bdi.key', formatName(session.user ?? '', 64)),
-      ' does not have that role. ', h('a', { href: href('keys') }, 'Browse the keys that you can read.'));
+  if (!entry.anyUser && !session.monitor) {
+    return message(entry.title, 'Only users with the root role or the monitor privilege can view this page, and ', h('bdi.key', formatName(session.user ?? '', 64)),
+      ' has neither. ', h('a', { href: href('keys') }, 'Browse the keys that you can read.'));
   }
   try {
     return await loadModule(entry.module, options);
