@@ -6,6 +6,7 @@
 //	codec            helpers for binary encodings
 //	env              the clock and queues on which steps run, and access to the operating system
 //	input            parses what people type and save
+//	keystream        encrypts the bytes of a file at any offset
 //	loglevel         the override of a node's log level
 //	require          checks that a constructor has got its dependencies
 //	spool            sorts more data than fits in memory

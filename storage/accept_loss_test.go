@@ -23,7 +23,7 @@ func requireCutAfter(t *testing.T, what string, files storeFiles, keys int) {
 		t.Errorf("%s: %q", what, e.AcceptedDamage())
 	}
 	closeEngine(t, e)
-	if _, err := Open(Config{Dir: "store", FS: fs}); !errors.Is(err, ErrCondemned) {
+	if _, err := Open(Config{Keys: testKeys, Dir: "store", FS: fs}); !errors.Is(err, ErrCondemned) {
 		t.Errorf("%s: before the pardon: %v", what, err)
 	}
 	e = open(t, Config{FS: fs, AcceptLoss: true})
@@ -37,7 +37,7 @@ func requireCutAfter(t *testing.T, what string, files storeFiles, keys int) {
 		t.Errorf("%s: want the first %d keys: %.10q", what, keys, rows)
 	}
 	for name, content := range files {
-		if kept, err := fs.UnsafeGetFileDataBuffer("store/damaged-1/" + name); err != nil || !bytes.Equal(kept, content) {
+		if kept, err := fs.UnsafeGetFileDataBuffer("store/damaged-1/" + name); err != nil || !bytes.Equal(withoutPadding(kept), content) {
 			t.Errorf("%s: %s is not kept as it was: %v", what, name, err)
 		}
 	}
@@ -47,14 +47,14 @@ func TestAcceptLossKeepsTheCommitsBeforeTheDamage(t *testing.T) {
 	files, wals := killedWithThreeWALs(t, v3)
 	for n := 1; n < 6; n++ {
 		name := wals[n/2]
-		requireCutAfter(t, fmt.Sprint("a flip in put ", n), files.flipped(name, bytes.Index(files[name], fmt.Appendf(nil, "k%05d", n)), 0), n)
+		requireCutAfter(t, fmt.Sprint("a flip in put ", n), files.flipped(name, files.index(t, name, fmt.Appendf(nil, "k%05d", n)), 0), n)
 	}
 	requireCutAfter(t, "no second WAL", files.with(wals[1], nil), 2)
 
 	// Pebble itself refuses this one.
 	files = killedAfterPuts(t, v2, 1, 100, 1000)
 	name := files.newest(".log")
-	requireCutAfter(t, "an early flip", files.flipped(name, bytes.Index(files[name], []byte("k00003")), 0), 3)
+	requireCutAfter(t, "an early flip", files.flipped(name, files.index(t, name, []byte("k00003")), 0), 3)
 }
 
 // The last record of the manifest is that of a flush.
@@ -72,8 +72,8 @@ func TestAcceptLossOfTheManifestsEnd(t *testing.T) {
 	requireCutAfter(t, "its WAL is still there", files, 3)
 	requireCutAfter(t, "its WAL is gone", files.with(disk.WALName(wals[len(wals)-2].File), nil), 1)
 
-	fs = files.flipped(manifest, 10, 0).disk(t)
-	if _, err := Open(Config{Dir: "store", FS: fs, AcceptLoss: true}); !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "first record") {
+	fs = files.flipped(manifest, bodyOffset()+10, 0).disk(t)
+	if _, err := Open(Config{Keys: testKeys, Dir: "store", FS: fs, AcceptLoss: true}); !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "first record") {
 		t.Errorf("damage in the first record: %v", err)
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/storage/encryption"
 	"github.com/kiloraft/kiloraft/storage/internal/disk"
 )
 
@@ -32,6 +33,12 @@ type Config struct {
 	Dir string
 	// FS is the file system of Dir; default: the operating system's.
 	FS vfs.FS
+	// Keys encrypt the store. Open brings all files under the first key, and reads with the others (rekey.go). Without
+	// keys the store is plain.
+	Keys encryption.Keys
+	// KeepKey leaves the store under the key that it has, which may be any of Keys. It is for commands that repair or
+	// read the store of a stopped node.
+	KeepKey bool
 	// MemoryBytes is the node's budget, of which block cache, memtables and entry cache take up to thirteen
 	// sixteenths; default: DefaultMemoryBytes. Batches and pages of the callers are not part of it.
 	MemoryBytes int64
@@ -74,7 +81,7 @@ type Config struct {
 	// same error, and no done callback of a CommitSync is called any more.
 	Fatal func(error)
 	// Stopping is closed when the process is asked to stop. The engine then fails instead of waiting for a directory
-	// that was deleted or moved. It may be nil.
+	// that was deleted or moved, and Open interrupts a change of the key. It may be nil.
 	Stopping <-chan struct{}
 
 	blobAgeMin time.Duration // for tests; default: blobAgeMin

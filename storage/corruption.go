@@ -56,7 +56,7 @@ const ReplaceAdvice = "Replace this store: move its folder away, start the node 
 func refuseDamagedLogs(fs vfs.FS, dir string, isCopy bool) (disk.ManifestScan, error) {
 	c, err := disk.CheckLogs(fs, dir, isCopy)
 	switch {
-	case errors.Is(err, iofs.ErrNotExist): // the manifest
+	case errors.Is(err, iofs.ErrNotExist), pebble.IsCorruptionError(err): // the manifest
 		err = fmt.Errorf("%w: %s: %w", ErrDamaged, dir, err)
 	case err != nil:
 		err = fmt.Errorf("%w: %s: %w", ErrUnusable, dir, err)

@@ -11,12 +11,13 @@ import (
 
 // Whoever reads a corrupt table first, the engine fails with ErrDamaged, and the store is refused from then on.
 func TestCorruptTableCondemnsTheStore(t *testing.T) {
-	e := open(t, Config{FS: storeFiles{}.disk(t)})
+	mem := storeFiles{}.disk(t)
+	e := open(t, Config{FS: mem})
 	for n := range 20 {
 		putKey(t, e, n, 100)
 	}
 	closeEngine(t, e)
-	files := readStoreFiles(t, e.cfg.FS)
+	files := readStoreFiles(t, mem)
 	table := files.newest(".sst")
 
 	for reader, read := range map[string]func(e *Engine){
@@ -41,9 +42,9 @@ func TestCorruptTableCondemnsTheStore(t *testing.T) {
 			_ = e.db.Compact(ctx, []byte{0x00}, []byte{0xff, 0x00}, false)
 		},
 	} {
-		for part, at := range map[string]int{"a data block": 30, "the footer": len(files[table]) - 3} {
+		for part, at := range map[string]int{"a data block": bodyOffset() + 30, "the footer": len(files[table]) - 3} {
 			fs, failed := files.flipped(table, at, 0).disk(t), make(chan error, 1)
-			e, err := Open(Config{Dir: "store", FS: fs, Fatal: func(err error) { failed <- err }})
+			e, err := Open(Config{Keys: testKeys, Dir: "store", FS: fs, Fatal: func(err error) { failed <- err }})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -58,7 +59,7 @@ func TestCorruptTableCondemnsTheStore(t *testing.T) {
 			if err := e.Abandon(); err != nil {
 				t.Log(err)
 			}
-			_, err = Open(Config{Dir: "store", FS: fs})
+			_, err = Open(Config{Keys: testKeys, Dir: "store", FS: fs})
 			if !errors.Is(err, ErrCondemned) || !strings.Contains(err.Error(), table) || !strings.Contains(err.Error(), ReplaceAdvice) {
 				t.Errorf("the start after %s has met damage in %s: %v", reader, part, err)
 			}

@@ -23,7 +23,7 @@ import (
 
 const v3 = clusterversion.V3
 
-// storeFiles is the content of a store's folder, by name.
+// storeFiles is the content of a store's folder, by name. It lacks the padding of encryption headers, which nothing reads.
 type storeFiles map[string][]byte
 
 func readStoreFiles(t testing.TB, fs vfs.FS) storeFiles {
@@ -37,7 +37,7 @@ func readStoreFiles(t testing.TB, fs vfs.FS) storeFiles {
 		if info, _ := fs.Stat("store/" + name); name == "LOCK" || info.IsDir() {
 			continue
 		}
-		files[name] = readFile(t, fs, "store/"+name)
+		files[name] = withoutPadding(readFile(t, fs, "store/"+name))
 	}
 	return files
 }
@@ -62,6 +62,12 @@ func (s storeFiles) named(text string) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(s)), func(name string) bool { return !strings.HasPrefix(name, text) && !strings.HasSuffix(name, text) })
 }
 
+// index returns the offset of a text in a file, which may be encrypted.
+func (s storeFiles) index(t testing.TB, name string, text []byte) int {
+	plain := readFile(t, decrypting(s.disk(t)), "store/"+name)
+	return len(s[name]) - len(plain) + bytes.Index(plain, text)
+}
+
 func (s storeFiles) newest(text string) string { return slices.Max(s.named(text)) }
 
 func (s storeFiles) disk(t testing.TB) *vfs.MemFS {
@@ -71,7 +77,7 @@ func (s storeFiles) disk(t testing.TB) *vfs.MemFS {
 		t.Fatal(err)
 	}
 	for name, content := range s {
-		replace(t, fs, "store/"+name, content)
+		replace(t, fs, "store/"+name, withPadding(name, content))
 	}
 	return fs
 }
@@ -111,7 +117,7 @@ func killedAfterPuts(t *testing.T, v clusterversion.Version, writers, puts, valu
 		delete(files, disk.WALName(w.File))
 	}
 	name := files.newest(".log")
-	return files.with(name, files[name][:wals[len(wals)-1].Bytes]) // without the remains of an older log
+	return files.with(name, files[name][:bodyOffset()+int(wals[len(wals)-1].Bytes)]) // without the remains of an older log
 }
 
 // requireRefused checks that a store is refused at every start, and is left as it was.
@@ -119,7 +125,7 @@ func requireRefused(t *testing.T, what string, files storeFiles) {
 	t.Helper()
 	fs := files.disk(t)
 	for range 2 {
-		e, err := Open(Config{Dir: "store", FS: fs})
+		e, err := Open(Config{Keys: testKeys, Dir: "store", FS: fs})
 		if err == nil {
 			defer e.Close()
 			t.Fatalf("%s: the store opens with %d keys", what, len(dump(t, e, shard.UserSpan())))
@@ -163,7 +169,7 @@ func TestEveryBitOfASmallWAL(t *testing.T) {
 	files := killedAfterPuts(t, v3, 1, 3, 1)
 	name := files.newest(".log")
 	for bit := range 8 * len(files[name]) {
-		if _, err := refuseDamagedLogs(files.flipped(name, bit/8, bit).disk(t), "store", false); !errors.Is(err, ErrDamaged) {
+		if _, err := refuseDamagedLogs(decrypting(files.flipped(name, bit/8, bit).disk(t)), "store", false); !errors.Is(err, ErrDamaged) {
 			t.Fatalf("bit %d: %v", bit, err)
 		}
 	}
@@ -178,7 +184,7 @@ func TestDamagedWALIsRefusedWithoutTheFileSynced(t *testing.T) {
 		}
 		name := files.newest(".log")
 		for n := range 12 - 4 {
-			at := bytes.Index(files[name], fmt.Appendf(nil, "k%05d", n))
+			at := files.index(t, name, fmt.Appendf(nil, "k%05d", n))
 			requireRefused(t, fmt.Sprintf("put %d of %d bytes", n, valueBytes), files.flipped(name, at, n))
 		}
 	}
@@ -298,7 +304,7 @@ func TestCrashIsNoDamage(t *testing.T) {
 			disk := fs
 			for range 2 {
 				disk = disk.crash(vfs.CrashCloneCfg{UnsyncedDataPercent: []int{0, 50, 90, 100}[random.IntN(4)], RNG: random})
-				crashed, err := Open(Config{Dir: "store", FS: disk, MemoryBytes: memoryBytesMin})
+				crashed, err := Open(Config{Keys: testKeys, Dir: "store", FS: disk, MemoryBytes: memoryBytesMin})
 				if err != nil {
 					t.Errorf("version %d, crash %d: %v", v, crash, err)
 					break

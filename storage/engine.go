@@ -15,12 +15,15 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env/memory"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage/encryption"
 	"github.com/kiloraft/kiloraft/storage/internal/disk"
 	"github.com/kiloraft/kiloraft/storage/internal/journal"
 )
 
 // Engine is an open store. It is safe for concurrent use, except for Close.
 type Engine struct {
+	key *encryption.Key // nil: the store is plain
+
 	cfg         Config        // its FS is the caller's with health checks and the ballast
 	fs          *disk.WALFS   // cfg.FS with WAL files that are written ahead
 	ballast     *disk.Ballast // nil if simulated

@@ -32,6 +32,9 @@ func open(t tester, cfg Config) *Engine {
 	if cfg.Dir == "" {
 		cfg.Dir = "store"
 	}
+	if cfg.Keys == nil {
+		cfg.Keys = testKeys
+	}
 	if cfg.Fatal == nil {
 		cfg.Fatal = func(err error) { t.Errorf("the engine failed: %v", err) }
 	}

@@ -77,7 +77,7 @@ func checkLastIngest(db *pebble.DB, manifest disk.ManifestScan) error {
 // or in a copy that is torn or damaged. After a crash it is repeated.
 func settleLiveCopy(cfg Config, lock *pebble.Lock, log pebble.Logger) error {
 	fs, dir := cfg.FS, cfg.Dir
-	found, err := disk.FindLiveCopy(fs, dir)
+	found, err := disk.FindLiveCopy(fs, dir, len(cfg.Keys) > 0)
 	if err != nil {
 		return fmt.Errorf("%w: %s: %w", ErrUnusable, dir, err)
 	}

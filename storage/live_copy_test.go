@@ -31,7 +31,7 @@ func (roomyFS) GetDiskUsage(string) (vfs.DiskUsage, error) {
 }
 
 func liveConfig(dir string) Config {
-	return Config{Dir: dir, FS: roomyFS{vfs.Default}, MemoryBytes: memoryBytesMin, LiveCopies: true}
+	return Config{Dir: dir, FS: roomyFS{vfs.Default}, MemoryBytes: memoryBytesMin, LiveCopies: true, Keys: testKeys}
 }
 
 // copier is `cp -r` in steps.
@@ -109,6 +109,10 @@ func (c *copier) keepLinks() {
 func TestLiveCopyOpensWholeOrNotAtAll(t *testing.T) {
 	cputest.Long(t)
 	const refused = 0
+	keysWithAHole := 3
+	if testKeys != nil {
+		keysWithAHole = refused
+	}
 	for name, test := range map[string]struct {
 		keys  int
 		steps func(c *copier)
@@ -129,14 +133,14 @@ func TestLiveCopyOpensWholeOrNotAtAll(t *testing.T) {
 			c.put()
 			c.list()
 		}},
-		"a hole in the WAL": {3, func(c *copier) {
+		"a hole in the WAL": {keysWithAHole, func(c *copier) {
 			wals := c.e.fs.Recorder.Current().WALs
 			for range 40 {
 				c.put()
 			}
 			path := c.take(".log")
 			wal := readFile(c, vfs.Default, path)
-			clear(wal[wals[len(wals)-1].Bytes:][:100])
+			clear(wal[headerBytes():][wals[len(wals)-1].Bytes:][:100])
 			c.check(os.WriteFile(path, wal, 0o600))
 		}},
 		"the WAL is reused": {refused, func(c *copier) {

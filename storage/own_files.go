@@ -14,7 +14,8 @@ import (
 var ownNames = regexp.MustCompile(`^(` +
 	`\d{6,}\.(log|sst|blob)|(temporary|CURRENT)\.\d+\.dbtmp|(MANIFEST|OPTIONS)-\d+|marker\..+|CURRENT|` +
 	disk.LockFileName + `|` + disk.BallastFileName + `|` + disk.SyncedFileName + `(\..+)?|` +
-	formatFileName + `|` + condemnedFileName + `|` + incomingDir + `|` + setAsideDir + `|` +
+	formatFileName + `|` + condemnedFileName + `|` + rekeyingFileName + `|` + incomingDir + `|` + setAsideDir + `|` +
+	`cut\.tmp|` +
 	`(` + cutDirPrefix + `|` + damagedDirPrefix + `)\d+|format1|converting` +
 	`)(\.tmp|\.saved)?$`)
 

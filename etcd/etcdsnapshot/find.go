@@ -234,7 +234,7 @@ func asFile(content, buffered io.Reader) (*os.File, error) {
 			return f, nil
 		}
 	}
-	f, err := spool.TempFile("")
+	f, err := spool.PlainTempFile("")
 	if err != nil {
 		return nil, fmt.Errorf("a temporary file (TMPDIR): %w", err)
 	}

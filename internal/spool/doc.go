@@ -9,5 +9,5 @@
 // on the runs grow, and the memory with the square root of the file's size: to 256 MiB for a terabyte.
 //
 // Invariant: a file has no name from before its first byte is written. So its space is given back when it is closed, also by
-// a crash.
+// a crash. What its blocks keep cannot be read, because its key ends with it (temp_file.go).
 package spool

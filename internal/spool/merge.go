@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"container/heap"
 	"encoding/binary"
-	"os"
 )
 
 const (
@@ -85,7 +84,7 @@ func (r *Record) advance() error {
 
 // section reads a part of the file from its start to its end. What is skipped is not read, unless it is buffered already.
 type section struct {
-	file        *os.File
+	file        *File
 	offset, end int64
 	bufferBytes int
 	buffer      []byte

@@ -5,8 +5,6 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
-	"errors"
-	"os"
 	"slices"
 )
 
@@ -20,22 +18,10 @@ const (
 // KeyBytesMax bounds the key of a record.
 const KeyBytesMax = 1<<16 - 1
 
-// TempFile returns an empty file without a name on the disk of dir; "" is os.TempDir. The caller closes it.
-func TempFile(dir string) (*os.File, error) {
-	f, err := os.CreateTemp(dir, "kiloraft-spool-")
-	if err != nil {
-		return nil, err
-	}
-	if err := os.Remove(f.Name()); err != nil {
-		return nil, errors.Join(err, f.Close())
-	}
-	return f, nil
-}
-
 // Spool holds records, and returns them in order of their keys. Those of one key keep the order in which they were added. It is not
 // safe for concurrent use. After an error only Close may be called.
 type Spool struct {
-	file       *os.File
+	file       *File
 	checkSpace func(bytes int) error
 	runs       []extent
 

@@ -51,7 +51,7 @@ func TestSortsStablyOverRuns(t *testing.T) {
 	if names, _ := os.ReadDir(dir); len(names) > 0 || len(s.runs) < 3 {
 		t.Errorf("%d runs in the files %v", len(s.runs), names)
 	}
-	if info, err := s.file.Stat(); err != nil || info.Size() != int64(announced) {
+	if info, err := s.file.file.Stat(); err != nil || info.Size() != int64(announced) {
 		t.Errorf("%d bytes were announced for %v, %v", announced, info, err)
 	}
 }

@@ -94,7 +94,7 @@ func (s *running) hasUsers(ctx context.Context) (bool, error) {
 }
 
 func (s *running) downloadAuth(ctx context.Context, progress func(Progress)) (etcdsnapshot.Auth, error) {
-	f, err := spool.TempFile("")
+	f, err := spool.PlainTempFile("")
 	if err != nil {
 		return etcdsnapshot.Auth{}, temporaryFileError(err)
 	}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"hash"
 	"iter"
-	"os"
 	"sort"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -24,7 +23,7 @@ const spanBytes = 4 << 20
 // staged has the keys of one revision in a temporary file, in order. So a load does not depend on the source, which may compact that
 // revision. After finish it is safe for concurrent use.
 type staged struct {
-	file    *os.File
+	file    *spool.File
 	spans   []bulkload.Span // they cover all keys
 	offsets []int64         // of the spans in the file, and of its end
 	digest  hash.Hash

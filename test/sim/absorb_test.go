@@ -10,6 +10,7 @@ import (
 	"github.com/kiloraft/kiloraft/node/offline"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
+	"github.com/kiloraft/kiloraft/storage/encryption"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 
@@ -180,7 +181,7 @@ func noticeBeforeCommit(s *Script) {
 // checker allows no log to fork.
 func recoverMidMerge(s *Script) {
 	m := missCommit(s)
-	own := m.away.disk.mem.CrashClone(vfs.CrashCloneCfg{})
+	own := encryption.Wrap(m.away.disk.mem.CrashClone(vfs.CrashCloneCfg{}), m.away.disk.key)
 	operator := s.run.loop.NewEnv("operator", exactClockRate)
 	defer operator.Close()
 	e, err := storage.Open(storage.Config{Dir: "store", FS: own, Env: operator, Simulated: true})

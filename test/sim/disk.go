@@ -3,6 +3,7 @@ package sim
 import (
 	"bytes"
 	"cmp"
+	"encoding/binary"
 	"errors"
 	"io"
 	"io/fs"
@@ -12,6 +13,8 @@ import (
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kiloraft/kiloraft/storage/encryption"
 )
 
 // Disk is the in-memory disk of one node. It outlives the node's incarnations.
@@ -21,15 +24,33 @@ import (
 // nemesis syncs stores at random moments, which keeps some prefix of what was committed.
 type Disk struct {
 	mem  *vfs.MemFS
-	fs   *diskFS        // of the current incarnation
-	full *atomic.Bool   // it reports that it is nearly full
-	free *atomic.Uint64 // the free bytes that it reports otherwise; 0: all
-	size *atomic.Uint64 // that it reports with free; 0: diskBytes
+	key  *encryption.Key // of the files in mem; nil: they are plain
+	fs   *diskFS         // of the current incarnation
+	full *atomic.Bool    // it reports that it is nearly full
+	free *atomic.Uint64  // the free bytes that it reports otherwise; 0: all
+	size *atomic.Uint64  // that it reports with free; 0: diskBytes
 }
 
 // NewDisk returns an empty disk.
-func NewDisk() *Disk {
-	d := &Disk{full: new(atomic.Bool), free: new(atomic.Uint64), size: new(atomic.Uint64)}
+func NewDisk() *Disk { return newDisk(nil) }
+
+// diskKeyOf returns the key of the node with an index. Every other node is encrypted, and the seed decides which.
+// That draws no random number, so a run has the same trace with and without encryption.
+func diskKeyOf(seed uint64, node int) *encryption.Key {
+	if (seed+uint64(node))%2 == 0 {
+		return nil
+	}
+	var files atomic.Uint64
+	return encryption.NewSimulatedKey([32]byte{byte(node)}, func() (salt [32]byte) {
+		binary.BigEndian.PutUint64(salt[:], files.Add(1))
+		return salt
+	})
+}
+
+// newDisk returns an empty disk that encrypts with a key. It does so below the injected failures: Pebble's own
+// goroutine syncs the header of a log, so the seed would not decide whether that fails.
+func newDisk(key *encryption.Key) *Disk {
+	d := &Disk{key: key, full: new(atomic.Bool), free: new(atomic.Uint64), size: new(atomic.Uint64)}
 	d.replace(vfs.NewCrashableMem())
 	return d
 }
@@ -38,7 +59,7 @@ func (d *Disk) replace(mem *vfs.MemFS) {
 	if d.fs != nil {
 		d.fs.fault.Store(nil)
 	}
-	d.mem, d.fs = mem, &diskFS{FS: mem, full: d.full, free: d.free, size: d.size}
+	d.mem, d.fs = mem, &diskFS{FS: encryption.Wrap(mem, d.key), full: d.full, free: d.free, size: d.size}
 }
 
 // FS returns the file system of the current incarnation.
@@ -237,7 +258,7 @@ func (d *Disk) flipBit(l *Loop) (file string, undo func() error, err error) {
 }
 
 func (d *Disk) read(path string) ([]byte, error) {
-	f, err := d.mem.Open(path)
+	f, err := d.fs.FS.Open(path)
 	if err != nil {
 		return nil, err
 	}
@@ -249,7 +270,7 @@ func (d *Disk) read(path string) ([]byte, error) {
 
 // rewrite replaces a file durably.
 func (d *Disk) rewrite(dir, name string, content []byte) error {
-	f, err := d.mem.Create(d.mem.PathJoin(dir, name), vfs.WriteCategoryUnspecified)
+	f, err := d.fs.FS.Create(d.mem.PathJoin(dir, name), vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return err
 	}

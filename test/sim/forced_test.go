@@ -59,6 +59,7 @@ func (s *Script) forceCluster(survivor *Node) *Node {
 	own := slices.Index(old.nodes, survivor)
 	c.nodes[0], c.nodes[own] = c.nodes[own], c.nodes[0]
 	n := c.nodes[0]
+	n.disk.key = survivor.disk.key
 	n.disk.replace(survivor.disk.mem.CrashClone(vfs.CrashCloneCfg{}))
 	for end, over := 1, false; !over; end++ {
 		s.onStore(n, func(e *storage.Engine, operator *Env) error {

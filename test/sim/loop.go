@@ -18,6 +18,7 @@ import (
 // Invariant: events are totally ordered by (at, seq), and seq follows the order in which steps
 // scheduled them. Nothing in that order depends on a map, an address or another goroutine.
 type Loop struct {
+	seed   uint64
 	now    time.Duration
 	seq    uint64
 	steps  uint64
@@ -30,7 +31,7 @@ type Loop struct {
 
 // NewLoop returns a loop at simulated time 0.
 func NewLoop(seed uint64, trace *Trace) *Loop {
-	return &Loop{rand: rand.New(rand.NewPCG(seed, 0x6b696c6f72616674)), trace: trace}
+	return &Loop{seed: seed, rand: rand.New(rand.NewPCG(seed, 0x6b696c6f72616674)), trace: trace}
 }
 
 // Now returns the simulated time since the start of the run.

@@ -67,7 +67,7 @@ func (n *Nemesis) whenAllHaveSeen(victim *Node, position uint64, then func()) {
 
 func (n *Nemesis) startOutdated(victim *Node, image *vfs.MemFS) {
 	name := fmt.Sprintf("%s-image%d", victim.Name, n.injected[RollBackDisk])
-	old := &Node{Name: name, Address: fmt.Sprintf("%s:%d", name, firstPort), ID: victim.ID, cluster: n.cluster, disk: NewDisk(), clockRate: victim.clockRate,
+	old := &Node{Name: name, Address: fmt.Sprintf("%s:%d", name, firstPort), ID: victim.ID, cluster: n.cluster, disk: newDisk(victim.disk.key), clockRate: victim.clockRate,
 		binary: victim.binary, seenMinimum: victim.seenMinimum, incarnation: victim.incarnation, fromImage: true, outdated: true}
 	old.disk.replace(image)
 	n.event("%s goes back to an image of its disk", victim.Name)

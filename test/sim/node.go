@@ -362,7 +362,7 @@ const firstPort = 7400
 // loseDisk replaces the disk, and forgets the node's identity with it.
 func (n *Node) loseDisk() {
 	n.crashIfUp(false, 50*time.Millisecond)
-	n.disk, n.ID, n.incarnation, n.lostDisk = NewDisk(), 0, 0, true
+	n.disk, n.ID, n.incarnation, n.lostDisk = newDisk(n.disk.key), 0, 0, true
 }
 
 // storeLogger returns the logger of the store. It is silent while the disk fails or is corrupt:

@@ -15,8 +15,8 @@ func allocatedBytes(info iofs.FileInfo) (bytes int64, known bool) {
 	return 0, false
 }
 
-// hasOneName reports whether a file is known to have no further hard link.
-func hasOneName(info iofs.FileInfo) bool {
+// HasOneName reports whether a file is known to have no further hard link.
+func HasOneName(info iofs.FileInfo) bool {
 	stat, ok := info.Sys().(*syscall.Stat_t)
 	return ok && stat.Nlink == 1
 }

@@ -17,6 +17,9 @@ import (
 // A reader that is ahead of the writer finds there what the file had before: nothing, zeros, or an older log. That
 // begins where a chunk would, or at a page if a write was under way. Anything else is damage.
 //
+// In an encrypted WAL, zeros and an older log both read as noise. So there any bytes that begin no chunk of this log
+// count as unwritten if no chunk follows them. A hole always counts as damage.
+//
 // A disk that drops the whole end of a WAL at such a place leaves the very bytes of a copy of a running store. No
 // check can tell them apart, so the caller keeps what it cuts, and logs an error.
 const (
@@ -79,6 +82,7 @@ func (c *LiveCopy) checkWALEnd(last uint64) (result CopyEnd, _ error) {
 		}
 	}
 	end, err := readWALEnd(f, last, scan)
+	end.noise = c.noise
 	switch {
 	case scan.intact < scan.synced:
 		result = CopyEnd{shortLogText(name, scan.intact, scan.synced), !c.storeRan() && !end.isUnwritten()}
@@ -100,8 +104,9 @@ type walEnd struct {
 	content []byte // begins with a block
 	intact  int
 	synced  int
-	resumed int // of the next chunk of this log; -1: there is none
-	older   int // of the next chunk or trailer of an older log; -1: there is none
+	resumed int  // of the next chunk of this log; -1: there is none
+	older   int  // of the next chunk or trailer of an older log; -1: there is none
+	noise   bool // what the file had before cannot be recognized
 }
 
 func readWALEnd(f io.ReaderAt, file uint64, scan walScan) (walEnd, error) {
@@ -141,7 +146,7 @@ func (e walEnd) isUnwritten() bool {
 	case e.resumed >= 0: // the writer has overtaken the reader, which it does between pages
 		return e.older >= 0 && e.resumed/pageBytes > e.intact/pageBytes
 	}
-	return e.older >= 0 || e.isHalfWritten(e.intact+walHeaderBytes)
+	return e.older >= 0 || (e.noise && len(header) == walHeaderBytes) || e.isHalfWritten(e.intact+walHeaderBytes)
 }
 
 // beginsChunk reports whether b begins with a header of this log, even if its type or file number is damaged.
@@ -176,6 +181,8 @@ func (e walEnd) isHalfWritten(limit int) bool {
 		return len(e.content)%pageBytes == 0
 	case e.older >= 0: // damage to the last chunk neither brings an older one back, nor removes later ones
 		return e.older < limit || limit+walHeaderBytes < e.synced
+	case e.noise:
+		return limit+walHeaderBytes < e.synced
 	}
 	return isZero(e.content[lastPage:])
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"hash/crc32"
+	"math/rand/v2"
 	"slices"
 	"testing"
 )
@@ -24,6 +25,41 @@ func walOfChunks(file uint32, count, size int) (wal []byte, starts []int) {
 		wal, starts = append(wal, chunk...), append(starts, len(wal))
 	}
 	return wal, starts
+}
+
+func TestEndOfACopiedWALThatWasEncrypted(t *testing.T) {
+	const file = 9
+	wal, starts := walOfChunks(file, 14, 2959)
+	noise := make([]byte, 1<<16)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(noise)
+	at := func(written int) []byte { return slices.Concat(wal[:written], noise[written:]) }
+	expect := func(unwritten bool, what string, offset int, content []byte) {
+		scan, _ := scanWAL(bytes.NewReader(content), file)
+		scan.synced = uint64(len(wal))
+		end, err := readWALEnd(bytes.NewReader(content), file, scan)
+		if end.noise = true; err != nil || end.isUnwritten() != unwritten {
+			t.Errorf("%s at %d: want unwritten=%v; %v", what, offset, unwritten, err)
+		}
+	}
+	last := starts[len(starts)-1]
+	for _, start := range starts {
+		expect(true, "the end", start, at(start))
+	}
+	for page := 0; page < len(wal); page += pageBytes {
+		expect(page < last, "half a write", page, at(page)) // in the last chunk it looks like damage
+	}
+	for sector := 0; sector+512 < last; sector += 512 {
+		content := at(len(wal))
+		copy(content[sector:], noise[:512])
+		expect(false, "a lost sector", sector, content)
+	}
+	for _, start := range []int{starts[1], logBlockBytes - 10, last} {
+		for bit := range 8 * (walHeaderBytes + 1) {
+			content := at(len(wal))
+			content[start+bit/8] ^= 1 << (bit % 8)
+			expect(false, "a flipped bit", start+bit/8, content)
+		}
+	}
 }
 
 func TestEndOfACopiedWAL(t *testing.T) {

@@ -93,7 +93,7 @@ func RemoveCopyPoints(fs vfs.FS, dir string) error {
 
 func isCopy(fs vfs.FS, dir string) bool {
 	info, err := fs.Stat(fs.PathJoin(dir, secondName))
-	return err == nil && hasOneName(info)
+	return err == nil && HasOneName(info)
 }
 
 // LiveCopy is a copy of a store that was not closed.
@@ -101,12 +101,14 @@ type LiveCopy struct {
 	fs    vfs.FS
 	dir   string
 	point SyncedLengths
+	noise bool // see walEnd
 	// synced and second are what the two names of SYNCED had when each was copied.
 	synced, second SyncedLengths
 }
 
 // FindLiveCopy returns nil unless the store in dir is such a copy, has a copy point, and was not opened since.
-func FindLiveCopy(fs vfs.FS, dir string) (*LiveCopy, error) {
+// encrypted says that it may have been encrypted when it was copied.
+func FindLiveCopy(fs vfs.FS, dir string, encrypted bool) (*LiveCopy, error) {
 	if !isCopy(fs, dir) {
 		return nil, nil
 	}
@@ -127,7 +129,7 @@ func FindLiveCopy(fs vfs.FS, dir string) (*LiveCopy, error) {
 			continue
 		}
 		if point, err := readSyncedFile(fs, fs.PathJoin(dir, name)); err != nil || len(point.WALs) > 0 {
-			return &LiveCopy{fs, dir, point, synced, second}, err
+			return &LiveCopy{fs, dir, point, encrypted, synced, second}, err
 		}
 	}
 	return nil, err

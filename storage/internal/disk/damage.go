@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -100,6 +101,10 @@ func (c *LogCheck) checkWALs(fs vfs.FS, dir string, synced SyncedLengths, isCopy
 		}
 		scan, err := scanWAL(f, file)
 		f.Close()
+		if pebble.IsCorruptionError(err) { // the header of an encrypted WAL
+			c.WALs = append(c.WALs, LogLength{File: file})
+			return err.Error(), nil
+		}
 		if err != nil {
 			return "", err
 		}

@@ -12,6 +12,8 @@
 //	DirectoryFS         waits while the directory is renamed                directory.go
 //	OptionalLinksFS     lets Pebble copy where there are no hard links      links.go
 //
+// Package encryption has the one below these, if the store is encrypted.
+//
 // CheckLogs tells damage from a crash before Pebble opens a store (damage.go). CompactionScheduler paces compactions.
 // WALFS also finds the files that another program has deleted from an open store (missing_files.go).
 //

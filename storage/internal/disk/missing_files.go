@@ -66,11 +66,15 @@ func (fs *WALFS) EmptiedManifest() string {
 		return ""
 	}
 	var header [chunkHeaderBytes]byte
-	if _, err := open.ReadAt(header[:], 0); errors.Is(err, io.EOF) || (err == nil && isZero(header[:])) {
+	if _, err := open.ReadAt(header[:], 0); wasEmptied(err) || (err == nil && isZero(header[:])) {
 		return open.name
 	}
 	return ""
 }
+
+// wasEmptied reports whether the error of reading the first bytes of a log shows that it was truncated. An encrypted
+// log that was written afterwards has zeros in place of its header.
+func wasEmptied(err error) bool { return errors.Is(err, io.EOF) || pebble.IsCorruptionError(err) }
 
 // OpenManifest returns the content of the manifest that MissingManifest has named. ok is false if the newest WAL is
 // missing as well: then the directory was wiped, or is another one.
@@ -129,7 +133,7 @@ func (fs *WALFS) isMissing(wal LogLength) bool {
 	}
 	var header [walShortHeaderBytes]byte
 	if _, err := f.ReadAt(header[:], 0); err != nil {
-		return errors.Is(err, io.EOF)
+		return wasEmptied(err)
 	}
 	return binary.LittleEndian.Uint32(header[7:]) != uint32(wal.File)
 }

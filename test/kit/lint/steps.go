@@ -37,6 +37,7 @@ var Adapters = map[string]string{
 	"storage/internal/disk/private.go":              "sets the modes of real files; a simulated engine has none",
 	"storage/internal/disk/copy_point.go":           "spaces copy points; a simulated engine has none",
 	"storage/internal/disk/wal_reuse.go":            "delays the reuse of WALs; a simulated engine does not",
+	"storage/encryption/random.go":                  "draws salts; a simulated key counts them instead",
 	"storage/footprint.go":                          "resizes memtables beside the steps; a simulated engine does not",
 	"storage/missing_files.go":                      "waits for a renamed directory; a simulated engine does not",
 	"storage/sync_wait.go":                          "waits for Pebble to sync the WAL",

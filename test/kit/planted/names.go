@@ -285,6 +285,14 @@ const (
 	DryRunReadsStaleCache       Bug = "dry-run-reads-stale-cache: it misses its own writes"
 	DryRunLeavesStaleCache      Bug = "dry-run-leaves-stale-cache: its writes bypass the cache"
 	CompareByPartialLog         Bug = "compare-by-partial-log: it misses the writes of a snapshot"
+	HeaderUnsynced              Bug = "header-unsynced: a body may reach the disk before its header"
+	SaltReused                  Bug = "salt-reused: a reused WAL keeps its key stream"
+	ZerosEncrypted              Bug = "zeros-encrypted: the key stream is written ahead"
+	EncryptedInPlace            Bug = "encrypted-in-place: a repeated write decrypts"
+	ReuseNotUndone              Bug = "reuse-not-undone: it fails after the WAL is renamed"
+	SpoolPlain                  Bug = "spool-plain: temporary files are not encrypted"
+	RenamedUnsynced             Bug = "renamed-unsynced: an unsynced copy replaces its file"
+	CopyForgotten               Bug = "copy-forgotten: kept files stay under the old key"
 	SessionTaken                Bug = "session-taken: a client supersedes a node"
 	SessionOfUserTaken          Bug = "session-taken: a user supersedes another"
 	SentBeforeGate              Bug = "sent-before-gate: the newest version in headers"
@@ -484,6 +492,8 @@ func Bugs() []Bug {
 		CountFloorKept, CountChecksumIgnored,
 		ChildNotRestoring, RestoreAfterEnd, ThresholdAtRestored,
 		FullByEstimate,
+		HeaderUnsynced, SaltReused, ZerosEncrypted, EncryptedInPlace, ReuseNotUndone,
+		SpoolPlain, RenamedUnsynced, CopyForgotten,
 		JournalBeforeGate, JournalUnbounded, JournalDeletedEarly, JournalNotVoided, JournalLosesAnchor,
 		JournalLosesProgress, JournalEvicted, JournalTakesAnyState, JournalNotInView, JournalNotLeft, JournalReleased,
 		SmallQuestions, DialUnnoticed,

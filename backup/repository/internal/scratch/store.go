@@ -11,6 +11,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/sstable/block"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kiloraft/kiloraft/storage/encryption"
 )
 
 const (
@@ -63,7 +65,7 @@ func (s *Store) Close() error {
 
 func (s *Store) open() (err error) {
 	o := &pebble.Options{
-		FS:                    volatileFS{s.fs},
+		FS:                    encryption.Wrap(volatileFS{s.fs}, encryption.RandomKey()),
 		FormatMajorVersion:    pebble.FormatValueSeparation,
 		DisableWAL:            true,
 		DisableTableStats:     true,

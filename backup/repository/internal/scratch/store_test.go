@@ -98,3 +98,18 @@ func TestLastValueWinsAcrossCompactions(t *testing.T) {
 		}
 	}
 }
+
+func TestDiskShowsNoValue(t *testing.T) {
+	s, value := create(t, t.TempDir()), "a-secret-0123456789"
+	defer s.Close()
+	if err := errors.Join(s.Set([]byte("k"), nil, []byte(value)), s.Flush(), s.db.Flush()); err != nil {
+		t.Fatal(err)
+	}
+	tables, _ := filepath.Glob(filepath.Join(s.folder.path(), "db", "*.sst"))
+	if len(tables) != 1 {
+		t.Fatalf("the tables are %v", tables)
+	}
+	if content, err := os.ReadFile(tables[0]); err != nil || strings.Contains(string(content), value) {
+		t.Errorf("the table shows the value; %v", err)
+	}
+}

@@ -1,0 +1,16 @@
+//go:build planted
+
+package spool
+
+import (
+	"testing"
+
+	"github.com/kiloraft/kiloraft/test/kit/planted"
+	"github.com/kiloraft/kiloraft/test/kit/planted/plantedtest"
+)
+
+func TestPlantedBugs(t *testing.T) {
+	plantedtest.AllFail(t, []plantedtest.Case{
+		{Bug: planted.SpoolPlain, Test: TestDiskShowsNothingOfATempFile},
+	})
+}
