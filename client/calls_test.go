@@ -185,7 +185,7 @@ func TestEveryCallHasACase(t *testing.T) {
 		others string // the methods that make no request, or that wait for events
 	}{
 		"":         {new(client.Client), "Begin Close Cluster Router WithPrefix"},
-		"Tx.":      {new(client.Tx), "Add Append Attempt ClearRange Delete Guard Put ReadOnly Rollback SetMaxAttempts"},
+		"Tx.":      {new(client.Tx), "Add Append Attempt ClearRange Delete Guard Put ReadOnly ReserveOnConflict Rollback SetMaxAttempts"},
 		"Session.": {new(client.Session), "Client Done Err Lease"},
 		"Lock.":    {new(client.Lock), "Done Err Guard Revision"},
 		"Watcher.": {new(client.Watcher), "Check Close From Next NextFunc RequestProgressTo"},

@@ -41,7 +41,8 @@
 //		return tx.Put(key, next(kv.Value))
 //	})
 //
-// Begin, Tx.Commit and Tx.Rollback are the single steps of that loop.
+// Begin, Tx.Commit and Tx.Rollback are the single steps of that loop. A slow function on busy keys calls
+// Tx.ReserveOnConflict, so that other writers wait for it.
 //
 // Append and Tx.Append write keys that sort in the order of their commits, for outboxes and change logs.
 //

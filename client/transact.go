@@ -17,7 +17,8 @@ import (
 //
 // After ErrConflict or ErrCompacted it calls f again with a new transaction, until ctx ends or the limit of
 // Tx.SetMaxAttempts is reached. So f should have no effects but those through tx, or look at Tx.Attempt. Conflicts are
-// found when f returns: keep f short, and read no more than it needs.
+// found when f returns: keep f short, and read no more than it needs. If f is slow and its keys are busy, call
+// Tx.ReserveOnConflict in it.
 //
 // An error that f returns is returned as it is. After an error, or a panic of f, nothing is written. The
 // exception is ErrUndetermined from the commit itself: it may have taken effect, and f is not called again.
@@ -34,27 +35,38 @@ func (c *Client) Transact(ctx context.Context, f func(tx *Tx) error) (Revision, 
 func (c *Client) transact(ctx context.Context, f func(tx *Tx) error) (Revision, error) {
 	repeats := repetition{contenders: &c.contenders}
 	defer repeats.leave()
+	var reservations reserver
+	defer reservations.release(ctx, c) // f may panic
 	tx := &Tx{c: c, ctx: ctx, attempt: 1, managed: true}
 	var last *conflict
 	for {
 		c.report.setAttempts(tx.attempt)
 		began := time.Now()
-		revision, conflict, err := tx.run(f, func() { repeats.giveWay(tx, time.Since(began)) })
+		revision, conflict, err := tx.run(f, func() {
+			if reservations.took = time.Since(began); !reservations.holds() {
+				repeats.giveWay(tx, reservations.took)
+			}
+		})
+		reservations.release(ctx, c)
+		if conflict != nil {
+			reservations.noteConflict(tx, conflict)
+		}
 		switch {
 		case conflict == nil && last != nil && ctx.Err() != nil && errors.Is(err, ctx.Err()):
-			return 0, last.explain(ctx, err, tx.attempt-1)
+			return 0, reservations.advise(last.explain(ctx, err, tx.attempt-1))
 		case conflict == nil:
 			repeats.committed(tx, revision)
 			return revision, err
 		case tx.maxAttempts > 0 && tx.attempt >= tx.maxAttempts:
 			err = fmt.Errorf("%w (%s)", conflict.cause, words.Plural(tx.attempt, "attempt"))
-			return 0, &OpError{Op: "transact", Key: conflict.key, Err: err}
+			return 0, reservations.advise(&OpError{Op: "transact", Key: conflict.key, Err: err})
 		}
 		next := &Tx{c: c, ctx: ctx, attempt: tx.attempt + 1, managed: true, maxAttempts: tx.maxAttempts,
 			age: cmp.Or(tx.age, tx.snapshot)}
 		repeats.wait(next, conflict, time.Since(began))
+		reservations.reserve(next)
 		if ctx.Err() != nil {
-			return 0, conflict.explain(ctx, ctx.Err(), tx.attempt)
+			return 0, reservations.advise(conflict.explain(ctx, ctx.Err(), tx.attempt))
 		}
 		tx, last = next, conflict
 	}

@@ -12,8 +12,9 @@ import (
 // Tx is a transaction. All its reads are of one revision, its snapshot, and also see its own writes, whose Revision is
 // 0. It keeps the writes in memory until its commit, which makes them at once, unless what it has read has changed.
 //
-// Until then the cluster knows nothing of a Tx: it holds no lock, lease or goroutine, and may simply be dropped. Once
-// its snapshot is compacted or older than the retention, its reads and its commit may fail with ErrCompacted.
+// Until then the cluster knows nothing of a Tx, unless it calls ReserveOnConflict. It holds no lock, lease or goroutine,
+// and may simply be dropped. Once its snapshot is compacted or older than the retention, its reads and its commit may
+// fail with ErrCompacted.
 //
 // Any error but ErrNotFound ends the transaction: all later calls return it, and so does the commit, even if the
 // caller ignores it. A Tx is not safe for concurrent use. After its end, its methods fail with ErrTxEnded.
@@ -25,6 +26,7 @@ type Tx struct {
 	managed     bool        // Transact commits it
 	age         Revision    // snapshot of the first attempt; 0: this is the first
 	maxAttempts int         // 0: no limit
+	reserves    bool        // ReserveOnConflict was called
 	handovers   int         // in a row that have led to its snapshot (contenders.go)
 	operation   *Operation  // of the commit; nil: the router chooses one
 	ended       atomic.Bool // only the commit uses what follows

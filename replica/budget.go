@@ -47,6 +47,11 @@ func (b *budget) takeWithin(n int, bytesMax int64) bool {
 	return true
 }
 
+// isBelow reports whether at most the nth part of the budget is in use.
+func (b *budget) isBelow(n int64) bool {
+	return b.count.Load() <= b.countMax/n && b.bytes.Load() <= b.bytesMax/n
+}
+
 // overdraw counts a request whether or not it fits.
 func (b *budget) overdraw(n int) {
 	b.count.Add(1)

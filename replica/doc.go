@@ -83,7 +83,8 @@
 //
 // The leader screens the compares of a batch before it holds a key or takes a revision (screen.go). Transactions that
 // contend for keys across shards wait for each other at their coordinators (claims.go). Transactions starve no
-// other write (precedence.go) and no read (read_blocked.go).
+// other write (precedence.go) and no read (read_blocked.go). A client's slow transaction may reserve the keys on which it
+// keeps conflicting (key_reservation.go).
 //
 // # A large delete
 //

@@ -99,6 +99,8 @@ func TestPlantedBugsFailTheirTests(t *testing.T) {
 		{Bug: planted.OracleNotConfirmed, Test: TestValidationConfirmsTheOracle},
 		{Bug: planted.SharedNearOverflow, Test: TestCounterNearAnOverflowIsNotShared},
 		{Bug: planted.RevisionChosenEarly, Test: TestReadEndsBesideAStreamOfParts},
+		{Bug: planted.ReservationsInARow, Test: TestWriteWaitsForNoLaterReservation},
+		{Bug: planted.ReaderReserves, Test: TestEveryKindNeedsItsRight},
 		{Bug: planted.NobodyGivesWay, Test: TestTransactionsInACircle},
 		{Bug: planted.StaleScan, Test: TestSearchAnswersForClosedShardsOnly},
 

@@ -81,8 +81,9 @@ func (q *blockedQueue) isHeldUpLocked(w *write, c *shard.Command) bool {
 		q.precedences.holdUp(c, q.r.store.cfg.Env.Now()) && !q.r.hasPart(c.Transaction.Attempt)
 }
 
-// updatePrecedenceLocked gives or renews the precedence of a write that has looked at the parts.
-func (q *blockedQueue) updatePrecedenceLocked(w *write, c *shard.Command, blocking []*shard.Part) {
+// updatePrecedenceLocked gives or renews the precedence of a write that has looked at the parts. It has none while
+// it waits for a reservation, whose commit could otherwise wait for it.
+func (q *blockedQueue) updatePrecedenceLocked(w *write, c *shard.Command, blocking []*shard.Part, reserved bool) {
 	if w.blockedUntil == 0 || (w.precedence == nil && len(blocking) == 0) {
 		return
 	}
@@ -99,7 +100,7 @@ func (q *blockedQueue) updatePrecedenceLocked(w *write, c *shard.Command, blocki
 	}
 	p := w.precedence
 	p.until = q.r.resolver.firstSeen(blocking, now) + s.drainTimeMax()
-	if slices.ContainsFunc(blocking, (*shard.Part).IsSweep) {
+	if reserved || slices.ContainsFunc(blocking, (*shard.Part).IsSweep) {
 		p.until = now
 	}
 	if now < p.until {

@@ -17,10 +17,10 @@ import (
 func (st *Stream) ExemptFromRates() { st.exempt = true }
 
 // chargeRates admits a command to a shard with the given span, or returns its refusal. The reply that it returns also charges the
-// response. Watches are free. st may be nil.
+// response. Watches are free, and so is the end of a reservation, for which others wait. st may be nil.
 func (s *Store) chargeRates(st *Stream, span shard.Span, encoded []byte, c *shard.Command,
 	reply func(shard.Response)) (func(shard.Response), error) {
-	if st == nil || st.trusted || st.exempt || c.Kind == shard.KindWatch {
+	if st == nil || st.trusted || st.exempt || c.Kind == shard.KindWatch || (c.Kind == shard.KindReserve && c.Cancel) {
 		return reply, nil
 	}
 	charge, ok := s.cfg.Rates.Begin(st.user)

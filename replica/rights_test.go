@@ -90,6 +90,12 @@ func keyPaths() []keyPath {
 		with("put", auth.Write, shard.Command{Kind: shard.KindPut}),
 		with("put with a lease, marked", auth.Write, shard.Command{Kind: shard.KindPut, Lease: 7, Retry: true}),
 		with("delete", auth.Write, shard.Command{Kind: shard.KindDelete}),
+		with("reserve", auth.Write, shard.Command{Kind: shard.KindReserve, Age: 1}),
+		with("end of a reservation", auth.Write, shard.Command{Kind: shard.KindReserve, Age: 1, Cancel: true}),
+		{"reserve of a range", auth.Write, true, func(start, end []byte) shard.Command {
+			key := shard.MaxKey(start, shard.UserKey([]byte{0}))
+			return shard.Command{Kind: shard.KindReserve, Key: key, Start: start, End: end, Age: 1}
+		}},
 		with("scan", auth.Read, shard.Command{Kind: shard.KindScan}),
 		with("scan in reverse, with a limit", auth.Read, shard.Command{Kind: shard.KindScan, Reverse: true, Limit: 1}),
 		with("scan of keys at any replica", auth.Read, shard.Command{Kind: shard.KindScan, KeysOnly: true, Revision: 5, AnyReplica: true}),

@@ -23,6 +23,9 @@ func walk(c *shard.Command, visit func(auth.Operation)) (forUsers bool) {
 		visit(onKeys(auth.Write, c.Key, nil, len(c.Value)))
 	case shard.KindDeleteRange:
 		visit(onKeys(auth.ReadWrite, c.Start, c.End, 0)) // Result.Resume is a key of the range
+	case shard.KindReserve: // or a reader could hold up writers
+		keys := c.ReservedKeys()
+		visit(onKeys(auth.Write, keys.Start, keys.End, 0))
 	case shard.KindBatch:
 		for i := range c.Compares {
 			x := &c.Compares[i]

@@ -43,7 +43,7 @@ package replica
 //	write.finish                        also from every other state, with an error or the result of the read
 //
 // Writes to the system keyspace, those of a restore, and those that begin or end a part, take no revision. They skip writeWaiting
-// and writeAllocating.
+// and writeAllocating. The request for a reservation of keys is answered in writeWaiting (key_reservation.go).
 //
 // # Several batches in flight
 //

@@ -212,6 +212,7 @@ func TestRatesOnEveryPath(t *testing.T) {
 			before = after
 		}
 	}
+	n.expectChargedReservation(app)
 	if t.Failed() {
 		return // what follows would wait a minute for a bucket that is charged too much
 	}
@@ -243,6 +244,23 @@ func TestRatesOnEveryPath(t *testing.T) {
 	succeed(app.native.Put(ctx, []byte("own"), nil))
 	n.expectExemptions(app, guest, lease.ID)
 	n.expectNamesOnlyForOperators()
+}
+
+// expectChargedReservation counts what lies between the second attempt of a transaction and its end.
+func (n *ratedNode) expectChargedReservation(app tenant) {
+	ctx, key, before := n.t.Context(), []byte("a/k"), 0
+	succeed(app.native.Transact(ctx, func(tx *client.Tx) error {
+		if tx.ReserveOnConflict(); tx.Attempt() == 3 {
+			return nil
+		}
+		_, _ = tx.Get(key)
+		succeed(app.native.Put(ctx, key, nil))
+		before = n.counter("charged", "a/", "")
+		return tx.Put(key, nil)
+	}))
+	if cost := n.counter("charged", "a/", "") - before; cost != 2 {
+		n.t.Errorf("a commit, a reservation and its end cost %d, want 2", cost)
+	}
 }
 
 // expectNamesOnlyForOperators reads /metrics with a certificate that names no user, then one that is not root, then root.

@@ -52,6 +52,10 @@ func (c *Command) Check() error {
 		if err := c.checkStandby(); err != nil {
 			return err
 		}
+	case KindReserve:
+		if err := c.checkReserve(); err != nil {
+			return err
+		}
 	case KindCompact:
 	case KindAdvanceRevision:
 		if c.Revision > AdvanceRevisionMax {

@@ -29,7 +29,7 @@ func FuzzDecodeCommand(f *testing.F) {
 	for _, c := range mergeCommands(f) {
 		f.Add(AppendCommand(nil, &c))
 	}
-	for _, c := range append(standbyCommands(), addCommands()...) {
+	for _, c := range append(append(standbyCommands(), addCommands()...), reserveCommands()...) {
 		f.Add(AppendCommand(nil, &c))
 	}
 	f.Add(AppendCommand(nil, sampleLeaseCommand(KindFindLeased)))

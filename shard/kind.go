@@ -66,6 +66,8 @@ var kinds = [256]struct {
 	KindDeleteAll: {"delete-all", SenderClient, 0}, // only within a batch
 	KindSweep:     {"sweep", SenderLeader, logged},
 
+	KindReserve: {"reserve", SenderClient, 0},
+
 	KindWatch:        {"watch", SenderClient, 0},
 	KindWatchControl: {"watch-control", SenderClient, 0},
 
@@ -108,6 +110,7 @@ var kinds = [256]struct {
 
 // kindsSince has the cluster version that introduced a kind, if that is above clusterversion.Oldest.
 var kindsSince = [256]clusterversion.Version{
+	KindReserve:   clusterversion.V16,
 	KindAttaching: clusterversion.V15,
 	KindMayAttach: clusterversion.V15,
 	KindAdd:       clusterversion.V15,

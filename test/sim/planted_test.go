@@ -489,6 +489,8 @@ var pendingBugs = map[planted.Bug]string{
 	planted.PassedDecisionStays:         replicaTests,
 	planted.OracleNotConfirmed:          replicaTests,
 	planted.RevisionChosenEarly:         replicaTests,
+	planted.ReservationsInARow:          replicaTests,
+	planted.ReaderReserves:              replicaTests,
 	planted.NobodyGivesWay:              replicaTests,
 	planted.CountsSavedLater:            replicaTests,
 	planted.CountsLoadedLate:            replicaTests,

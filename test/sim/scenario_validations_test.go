@@ -73,6 +73,7 @@ func (s *Script) replicaStats() (sum replica.Stats) {
 			x := n.store().Stats()
 			sum.Validations, sum.ValidationsRefused = sum.Validations+x.Validations, sum.ValidationsRefused+x.ValidationsRefused
 			sum.Reallocations += x.Reallocations
+			sum.Reservations, sum.ReservationWaits = sum.Reservations+x.Reservations, sum.ReservationWaits+x.ReservationWaits
 		}
 	}
 	return sum

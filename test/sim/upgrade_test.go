@@ -55,6 +55,7 @@ var upgradeScenarios = map[string]upgradeScenario{
 	}},
 	"OutboxThroughUpgrade":        {outboxThroughUpgrade, func(cfg *Config) { cfg.Outbox = true }},
 	"AddsThroughUpgrade":          {addsThroughUpgrade, func(cfg *Config) { cfg.Adds = true }},
+	"ReservationsThroughUpgrade":  {script: reservationsThroughUpgrade},
 	"ValidationsThroughUpgrade":   {validationsThroughUpgrade, func(cfg *Config) { cfg.Readers, cfg.Workload.Keys = true, 24 }},
 	"TokensThroughUpgrade":        {tokensThroughUpgrade, withMembers(3, 1)},
 	"RecordFollowsMigratedStores": {script: recordFollowsMigratedStores},

@@ -183,6 +183,8 @@ const (
 	PrecedenceNeverLapses       Bug = "fair-no-lapse: a write keeps its precedence behind a part without a quorum"
 	ScanMeetsNewParts           Bug = "fair-scan: a scan waits for new parts in each try"
 	RevisionChosenEarly         Bug = "fair-early: a read chooses its revision before its first parts have ended"
+	ReservationsInARow          Bug = "reserve-in-a-row: a write also waits for reservations that follow its first"
+	ReaderReserves              Bug = "reserve-reader: a user who may only read a key can reserve it"
 	ValidatedEarly              Bug = "validation-early: a share is validated before the allocation"
 	ValidatedOnce               Bug = "validation-once: a validation is not repeated for a new revision"
 	ValidationPassesWrites      Bug = "validation-writes: a validation ignores the writes on their way"
@@ -476,6 +478,7 @@ func Bugs() []Bug {
 		ResolveBelowLastRevision, ResolveOfReadsForgotten, PartReadsNotBlocked, PartsIgnoredAtApply, DecideIgnoresParts, FenceIgnored, FenceNotCopied, DecisionForgottenEarly, NoMarkerForDecision, DecideWithoutLookup, PrepareWithoutLookup, PartsEndedUndetermined, AttemptIDKept, PrepareEvaluatedAnew, ReadsIgnoreParts, ReadsAtRevisionIgnoreParts, FollowersIgnoreParts, PartsNotedAfterView, ScanWaitsForPageOnly, SnapshotWithoutParts, SplitWithParts, SplitWithDecisions, GCThresholdPassesParts, DigestPassesParts, NobodyGivesWay,
 		DirectoryNotCleaned,
 		PreparesOvertake, PrecedenceNeverLapses, ScanMeetsNewParts, RevisionChosenEarly,
+		ReservationsInARow, ReaderReserves,
 		ValidatedEarly, ValidatedOnce, ValidationPassesWrites, ValidationPassesParts, ReadPassesDecision,
 		PassedDecisionStays, OracleNotConfirmed, LateShardValidated,
 		SharedPartsEndInAnyOrder, SharedNearOverflow, SumOfSharedPrepare,
