@@ -31,8 +31,9 @@ func StampedKey(prefix []byte, revision Revision, position int, suffix []byte) [
 // The keys of a prefix sort in the order of their commits. So a reader that scans after the last key that it has seen
 // misses none, provided that only appends put keys there. End the prefix with a separator, such as "/".
 //
-// Appends do not conflict with each other, and each takes effect once. If a response is lost, and the prefix has had
-// more than about 50,000 writes since the client's previous response, the error is an OutcomeLostError.
+// Appends do not conflict with each other, and each takes effect once. To be sure of that, a repeated request looks
+// through the puts and deletes of the prefix since the client's previous response, or with WithOperation since
+// NewOperation. If these are more than about 50,000, the error is an OutcomeLostError.
 func (c *Client) Append(ctx context.Context, prefix, suffix, value []byte, opts ...CallOption) (
 	key []byte, revision Revision, err error) {
 	c, report := c.observe(ctx, "Append")

@@ -52,11 +52,14 @@ func (w *write) checkFutureStamp(c *shard.Command, stamp shard.Revision) {
 		case allocated:
 			w.r.store.learnRevision(stamp)
 			w.checkWidth(c)
+		case len(w.r.blockingParts(c, shard.AttemptID{})) > 0: // it may be deleting the key
+			w.finish(shard.Response{Err: shard.ErrBusy})
 		default:
 			w.finish(shard.Response{Err: &shard.InvalidError{Field: "prefix", Reason: fmt.Sprintf(
 				"has a key with the stamp of revision %d, which this cluster has not reached, so readers would miss "+
-					"new keys; was it imported or restored from another cluster? Append to another prefix, or delete "+
-					"these keys and let the readers start over", stamp)}})
+					"new keys; if it was restored from another cluster, repeat `kiloraft restore --prefix` with "+
+					"--min-revision; otherwise append to another prefix, or delete these keys and reset the readers' cursors",
+				stamp)}})
 		}
 	})
 }

@@ -40,10 +40,11 @@ func (c *Command) anyKeys(above Revision, is func(KeyRange, keyUse) bool) bool {
 			return true
 		}
 	}
+	// The start of an append's range may get a marker, which must not hide another write of that key.
+	mayMark := c.Kind == KindDecide || (c.Kind == KindBatch && c.Retry)
 	return c.anyOp(func(o *BatchOp) bool {
 		keys, ok := o.KeysAbove(above)
-		// The start of an append's range may get a marker, which must not hide another write of that key.
-		return (ok && is(keys, o.use())) || (o.Kind == KindAppend && is(KeyRange{Start: o.Key}, useAppend))
+		return (ok && is(keys, o.use())) || (mayMark && o.Kind == KindAppend && is(KeyRange{Start: o.Key}, useAppend))
 	})
 }
 

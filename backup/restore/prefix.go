@@ -32,6 +32,9 @@ type PrefixOptions struct {
 	Overwrite bool   // replace values that differ
 
 	DropEndedLeases bool // write a key whose lease has ended without one, and do not skip it
+
+	// MinRevision is what the cluster's revision is raised to, if it is lower. That compacts all of its history.
+	MinRevision client.Revision
 }
 
 // target returns the prefix of the keys that are written.
@@ -105,6 +108,9 @@ func (p *prefixRestore) run(ctx context.Context) error {
 		return err
 	}
 	if !p.DryRun {
+		if err := p.raiseRevision(ctx); err != nil {
+			return err
+		}
 		if err := p.record.begin(ctx); err != nil {
 			return err
 		}
@@ -115,6 +121,18 @@ func (p *prefixRestore) run(ctx context.Context) error {
 		return err
 	}
 	return p.record.end(ctx, err, p.result.TargetChanged || point.Resumed)
+}
+
+// raiseRevision lets later appends sort after the stamped keys and cursors of another cluster.
+func (p *prefixRestore) raiseRevision(ctx context.Context) error {
+	if p.options.MinRevision == 0 {
+		return nil
+	}
+	current, err := p.revision(ctx)
+	if err != nil || current >= p.options.MinRevision {
+		return err
+	}
+	return p.advanceRevision(ctx, p.options.MinRevision)
 }
 
 func (p *prefixRestore) write(ctx context.Context, plan *repository.Plan, foreignLeases bool) error {

@@ -260,3 +260,33 @@ func TestPrefixAmongLargeValues(t *testing.T) {
 	}
 	expectCounts(t, s.from(s.files, repository.Goal{}), PrefixOptions{}, Counts{Written: 2, Unchanged: 2, Kept: 1})
 }
+
+func TestOutboxOfAClusterWithHigherRevisions(t *testing.T) {
+	cputest.Long(t)
+	t.Parallel()
+	ctx, source, target := t.Context(), newSite(t, clustertest.Config{}), newSite(t, clustertest.Config{})
+	appendTo := func(s *site, value string) error {
+		_, _, err := s.root.Append(ctx, []byte("o/"), nil, []byte(value))
+		return err
+	}
+	must(source.admin.AdvanceRevision(ctx, &pb.AdvanceRevisionRequest{Revision: 1e6}))
+	if err := appendTo(source, "old"); err != nil {
+		t.Fatal(err)
+	}
+	source.backUpOnce()
+	c, o := target.from(source.files, repository.Goal{}), PrefixOptions{Prefix: []byte("o/")}
+	o.MinRevision = must(Prefix(ctx, c, o)).Revision
+	if err := appendTo(target, "hidden"); err == nil || !strings.Contains(err.Error(), "--min-revision") {
+		t.Fatalf("an append below the restored key: %v", err)
+	}
+	must(Prefix(ctx, c, o))
+	raised := target.put("other", "")
+	if err := appendTo(target, "new"); err != nil {
+		t.Fatal(err)
+	}
+	must(Prefix(ctx, c, o)) // it compacts nothing now
+	must(target.root.GetAt(ctx, []byte("other"), raised))
+	if rows := target.scan("o/", 0); len(rows) != 2 || string(rows[1].Value) != "new" {
+		t.Errorf("the outbox has %s", target.text("o/"))
+	}
+}

@@ -213,12 +213,18 @@ func (r *replacement) chooseRevision(ctx context.Context) error {
 	return err
 }
 
-func (r *replacement) revision(ctx context.Context) (newest client.Revision, err error) {
-	err = r.Target.Repeat(ctx, func(ctx context.Context) (err error) {
-		newest, err = r.Target.Client.Revision(ctx)
+func (c *Config) revision(ctx context.Context) (newest client.Revision, err error) {
+	err = c.Target.Repeat(ctx, func(ctx context.Context) (err error) {
+		newest, err = c.Target.Client.Revision(ctx)
 		return err
 	})
 	return newest, err
+}
+
+func (c *Config) advanceRevision(ctx context.Context, revision client.Revision) error {
+	request := &pb.AdvanceRevisionRequest{Revision: uint64(revision)}
+	_, err := bulkload.Call(ctx, c.Target, c.Target.Admin.AdvanceRevision, request)
+	return err
 }
 
 func (r *replacement) change(ctx context.Context) error {
@@ -241,8 +247,7 @@ func (r *replacement) change(ctx context.Context) error {
 		return err
 	}
 	if r.advance != 0 {
-		request := &pb.AdvanceRevisionRequest{Revision: uint64(r.advance)}
-		if _, err := bulkload.Call(ctx, r.Target, r.Target.Admin.AdvanceRevision, request); err != nil {
+		if err := r.advanceRevision(ctx, r.advance); err != nil {
 			return err
 		}
 	}

@@ -74,3 +74,19 @@ func TestAppendWaitsOnlyForPartsThatMayNameItsKeyOrMarker(t *testing.T) {
 		{12, 6, appends(11, "b"), blocked},
 	}, nil)
 }
+
+func TestAppendPassesLargeDeletesOfOtherKeys(t *testing.T) {
+	decided := func(revision int) string { return fmt.Sprintf("at %d holds [ @9223372036854775807]", revision) }
+	runSteps(t, []step{
+		{9, 1, put(stamp(5), "x"), "at 9"},
+		{0, 2, prepare(2, large("", "-o/.."+stamp(9), "")), written},
+		{10, 3, decide(3, true, appends(4, "a")), blockedByValue}, // its marker would bring the value back
+		{10, 4, decide(4, true, appends(5, "a")), decided(10)},
+		{0, 2, resolve(2, 0, false), "at 0"},
+		{0, 5, prepare(5, endLease(9, 5)), written},
+		{11, 6, decide(6, true, appends(5, "b")), decided(11)},
+		{0, 5, resolve(5, 0, false), "at 0"},
+		{0, 7, prepare(7, large("", "-o/..o0", "")), written},
+		{12, 8, appends(11, "c"), blocked},
+	}, nil)
+}

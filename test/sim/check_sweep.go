@@ -88,6 +88,9 @@ func (l *sweepLog) deletesKey(attempt shard.AttemptID, key string) bool {
 // and not resolved or swept here. held loses the marker that a sweep may still replace.
 func (l *writeLog) settled(s *storage.ReplicaState, key string, held []version) (shard.Revision, []version) {
 	last := s.LastRevision
+	if isOutboxAnchor(key) { // it has only markers, which appends write beside parts
+		return last, held
+	}
 	for _, p := range s.Parts {
 		if !p.BlocksByValue(&shard.Command{Kind: shard.KindPut, Key: []byte(key)}, func([]byte) bool { return l.sweeps.deletesKey(p.Attempt(), key) }) {
 			continue

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/kiloraft/kiloraft/router"
@@ -139,6 +140,12 @@ func (w *Workload) trimOutbox(cursor []byte) shard.Command {
 func (w *Workload) randomStamp() []byte {
 	revision := max(w.observed.newestRevision()+shard.Revision(w.cluster.loop.rand.IntN(300)), 100) - 100
 	return shard.StampsAbove(outboxPrefix, revision).Start
+}
+
+// isOutboxAnchor reports whether a key is the start of an append's range.
+func isOutboxAnchor(key string) bool {
+	start := shard.StampsAbove(outboxPrefix, 0).Start
+	return len(key) == len(start) && strings.HasPrefix(key, string(outboxPrefix)+"0")
 }
 
 func isOfOutbox(key []byte) bool {

@@ -42,7 +42,6 @@ func TestWrongUsage(t *testing.T) {
 		{`restore --from b --prefix a\q`, "a backslash is written"},
 		{"restore --from b --as a", "--prefix is missing"},
 		{"restore --from b --overwrite", "--prefix is missing"},
-		{"restore --from b --prefix a --min-revision 5", "cannot be combined with --prefix"},
 		{"restore --from b --min-revision 9000000000000000000", "the limit is"},
 		{"restore --from b --prefix a --replace", "pass --overwrite"},
 		{"restore --cancel --dry-run", "--cancel has no --dry-run"},

@@ -114,7 +114,8 @@ func restoreCommand(cc *cli.Context) *cobra.Command {
 			"required if several clusters have backed up to the location")
 	cli.GroupFlags(r.cmd, "Restore point", "revision", "time", "chain")
 	f.Var(&r.minRevision, "min-revision",
-		"start new revisions at or above `REVISION`, such as the highest revision that clients have seen")
+		"start new revisions at or above `REVISION`, such as the highest revision that clients have seen; with --prefix, "+
+			"raising the revision compacts the cluster's history")
 	f.BoolVar(&r.replaces, "replace", false,
 		"replace the contents of a cluster that has already been used, deleting keys that are not in the backup")
 	f.BoolVar(&r.yes, "yes", false, "skip the confirmation prompt")
@@ -124,7 +125,7 @@ func restoreCommand(cc *cli.Context) *cobra.Command {
 	f.BoolVar(&r.nextSavedUsers, "next-saved-users", false,
 		"if the backup cannot tell which users and roles applied at the restore point, restore those that were saved "+
 			"next after it, even though that may allow access that was granted later")
-	cli.GroupFlags(r.cmd, "Full restore", "min-revision", "replace", "yes", "last-saved-users", "next-saved-users")
+	cli.GroupFlags(r.cmd, "Full restore", "replace", "yes", "last-saved-users", "next-saved-users")
 	f.StringVar(&r.prefixText, "prefix", "", "restore only the keys with prefix `P`")
 	f.StringVar(&r.asText, "as", "", "write the restored keys under prefix `Q` instead of under --prefix")
 	f.BoolVar(&r.prefix.Overwrite, "overwrite", false,
@@ -158,8 +159,6 @@ func (r *restoreRun) checkFlags() (err error) {
 			"To restore everything into a cluster that is in use, pass --replace")
 	case !given("prefix") && r.prefix.DropEndedLeases:
 		return cli.Usagef("--drop-ended-leases needs --prefix; a full restore re-creates the leases")
-	case given("prefix") && given("min-revision"):
-		return cli.Usagef("--min-revision applies only to a full restore and cannot be combined with --prefix")
 	case given("prefix") && r.lastSavedUsers:
 		return cli.Usagef("--last-saved-users applies only to a full restore and cannot be combined with --prefix")
 	case given("prefix") && r.nextSavedUsers:
@@ -172,6 +171,7 @@ func (r *restoreRun) checkFlags() (err error) {
 		return cli.Usagef("--cancel has no --dry-run; run `kiloraft doctor` to see what it would cancel")
 	}
 	if given("prefix") {
+		r.prefix.MinRevision = shard.Revision(r.minRevision)
 		r.prefix.Prefix, err = cli.ParseKey(r.prefixText)
 	}
 	if given("as") && err == nil {
