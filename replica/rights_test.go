@@ -148,7 +148,8 @@ func (p *keyPath) check(h *testStore, start, end string, allowed bool, permissio
 func TestEveryKindNeedsItsRight(t *testing.T) {
 	h := newTestStore(t)
 	// These are operations of a batch, with paths of their own.
-	byKeys := map[shard.Kind]bool{shard.KindDeleteAll: true, shard.KindDeleteIfPresent: true, shard.KindAdd: true}
+	byKeys := map[shard.Kind]bool{shard.KindDeleteAll: true, shard.KindDeleteIfPresent: true, shard.KindAdd: true,
+		shard.KindAppend: true}
 	for _, p := range keyPaths() {
 		byKeys[p.command(ownKey, nil).Kind] = true
 		rangeEnd := ""
@@ -190,6 +191,23 @@ func TestEveryKindNeedsItsRight(t *testing.T) {
 			t.Errorf("%s is a kind of clients, and this test does not know its right", kind.Name())
 		case h.answerTo(rootRights(), c) == nil || authorize(allKeys, &c) == nil:
 			t.Errorf("kind %d is not for clients, and passes", kind)
+		}
+	}
+}
+
+func TestAppendNeedsTheRightToWriteAllItsStamps(t *testing.T) {
+	c := shard.Command{Kind: shard.KindBatch, Then: []shard.BatchOp{shard.NewAppend([]byte("\x02c/"), nil, 0, 1)}}
+	for _, x := range []struct {
+		permission auth.Permission
+		allowed    bool
+	}{
+		{permission(auth.Write, "c/", "c0"), true},
+		{permission(auth.Read, "c/", "c0"), false},
+		{permission(auth.Write, "c/", "c/1"), false},
+		{permission(auth.Write, string(c.Then[0].Key[1:]), ""), false},
+	} {
+		if err := authorize(rightsOf("app", x.permission), &c); (err == nil) != x.allowed {
+			t.Errorf("with %+v: %v", x.permission, err)
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -96,6 +97,11 @@ func (l *writeLog) settled(s *storage.ReplicaState, key string, held []version) 
 			continue
 		}
 		switch d := l.transactions.decided[p.Attempt()]; {
+		case p.Prepare.HasAppend() && strings.HasPrefix(key, string(outboxPrefix)): // others append beside it
+			stamp, _ := shard.StampOf([]byte(key), outboxPrefix)
+			if d != nil && d.Revision > p.Last && d.Revision == stamp {
+				last = min(last, stamp-1)
+			}
 		case !p.Prepare.Transaction.SharesCounters:
 			last = min(last, p.Last)
 		case d != nil && d.Revision > p.Last: // other parts may have written the counter since, but only below it
