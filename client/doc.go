@@ -106,7 +106,7 @@
 // The packages below this one serve Kiloraft's own programs, and may change in any release.
 //
 //	login        makes gRPC calls as a user with a password
-//	keyhistory   lists the retained versions of a key
+//	keyhistory   lists the versions of a key in an older cluster
 //	leasedkey    tells locks and sessions from data with a time to live
 //	clienttest   a suite of tests of what this package promises
 package client

@@ -4,14 +4,19 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/kiloraft/kiloraft/client/keyhistory"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/router"
+	"github.com/kiloraft/kiloraft/shard"
 )
 
 // HistoryOptions select a page of a key's versions.
 type HistoryOptions struct {
 	Revision Revision // later versions are left out; 0: the newest. To continue, the Next of a page
 	Limit    int      // versions; 0: 1,000
+	KeysOnly bool     // versions without values
 }
 
 // HistoryPage has consecutive versions of a key. If Next and Compacted are both 0, the key had no older one.
@@ -27,10 +32,10 @@ type HistoryPage struct {
 // History returns a page of the retained versions of a key, also of a deleted one. A key without any is not an error.
 // A page ends at the limit, or after 16 MiB of values. Its keys are the caller's slice; its values belong to the caller.
 //
-// A page takes one read and one watch that replays it. It takes a few more where the retained history ends, or if the
-// key was written at a very uneven rate. It needs the permission to read the key. It fails with ErrFutureRevision if
-// the revision was not allocated yet. One that is compacted or older than the retention gives an empty page with
-// Compacted.
+// A page of up to 10,000 versions and 4 MiB takes one request. Below cluster version 16, each version takes one.
+//
+// History needs the permission to read the key. It fails with ErrFutureRevision if the revision was not allocated yet.
+// One that is compacted or older than the retention gives an empty page with Compacted.
 func (c *Client) History(ctx context.Context, key []byte, o HistoryOptions) (_ HistoryPage, err error) {
 	c, report := c.observe(ctx, "History")
 	defer report.end(&err)
@@ -45,77 +50,91 @@ func (c *Client) history(ctx context.Context, key []byte, o HistoryOptions) (pag
 	if o.Limit < 0 {
 		return page, &InvalidError{Field: "limit", Reason: "is negative"}
 	}
-	source := &historySource{ctx: ctx, client: c, key: key}
-	if o.Revision == 0 {
-		if source.newest, err = source.read(ReportRevision(&o.Revision)); err != nil {
+	if o.Revision != 0 {
+		if err := checkRevision(o.Revision); err != nil {
 			return page, err
 		}
-		source.newestAt = uint64(o.Revision)
 	}
-	found, err := keyhistory.ReplayPage(source, uint64(o.Revision), cmp.Or(o.Limit, defaultPageRows))
+	o.Limit = cmp.Or(o.Limit, defaultPageRows)
+	if !c.router.RequestVersion(clusterversion.V16) {
+		return c.historyByReads(ctx, key, o)
+	}
+	for at, bytes := o.Revision, 0; len(page.Versions) < o.Limit && bytes < keyhistory.PageBytesMax; at = page.Next {
+		x, err := c.newKeyCall(key)
+		if err != nil {
+			return page, err
+		}
+		cmd := shard.Command{Kind: shard.KindHistory, Key: x.key, Revision: at, AtNewest: at == 0, KeysOnly: o.KeysOnly,
+			Limit: uint64(o.Limit - len(page.Versions))}
+		res, err := c.do(ctx, x, &cmd, &router.Options{})
+		if errors.Is(err, ErrCompacted) && at != 0 {
+			res, err = shard.Result{Revision: at, Count: uint64(at) + 1}, nil
+		}
+		if err != nil {
+			return page, err
+		}
+		page.Revision = cmp.Or(page.Revision, res.Revision)
+		page.Versions = slices.Grow(page.Versions, len(res.Rows))
+		for i := range res.Rows {
+			v := Event{KeyValue: c.keys.keyValue(&res.Rows[i]), Deleted: res.Rows[i].Version == 0}
+			if v.Key = key; v.Deleted || o.KeysOnly {
+				v.Value = nil
+			}
+			page.Versions, bytes = append(page.Versions, v), bytes+len(v.Value)
+		}
+		if !res.Found {
+			page.Next, page.Compacted = 0, Revision(res.Count)
+			break
+		}
+		page.Next = Revision(res.Count) - 1
+	}
+	return page, nil
+}
+
+// historyByReads is history for a cluster without shard.KindHistory.
+func (c *Client) historyByReads(ctx context.Context, key []byte, o HistoryOptions) (page HistoryPage, err error) {
+	if o.Revision == 0 {
+		if o.Revision, err = c.newestRevision(ctx); err != nil {
+			return page, err
+		}
+	}
+	found, err := keyhistory.ReadPage(historySource{ctx, c, key}, uint64(o.Revision), o.Limit)
 	page = HistoryPage{Revision: o.Revision, Next: Revision(found.Next), Compacted: Revision(found.Compacted)}
 	for _, v := range found.Versions {
 		v.Put.Key, v.Put.Revision = key, Revision(v.Revision)
+		if o.KeysOnly {
+			v.Put.Value = nil
+		}
 		page.Versions = append(page.Versions, Event{KeyValue: v.Put, Deleted: v.Deleted})
 	}
 	return page, err
 }
 
-// replayBufferBytesMin is the least buffer of a history's watch. A watch has no last revision, so up to a buffer of
-// later versions arrives in vain.
-const replayBufferBytesMin = 32 << 10
-
-type keyVersion = keyhistory.Version[KeyValue]
-
-// historySource implements keyhistory.Replayer. Its errors are without their OpError.
+// historySource implements keyhistory.Source. Its errors are without their OpError.
 type historySource struct {
 	ctx    context.Context
 	client *Client
 	key    []byte
-
-	newest   keyVersion // what the read that has chosen the page's revision has found
-	newestAt uint64     // that revision; 0: the caller has chosen it
 }
 
-func (s *historySource) ReadAt(revision uint64) (keyVersion, error) {
-	if revision == s.newestAt {
-		return s.newest, nil
-	}
-	return s.read(AtRevision(Revision(revision)))
-}
-
-func (s *historySource) read(at CallOption) (keyVersion, error) {
-	kv, err := s.client.Get(s.ctx, s.key, at)
+func (s historySource) ReadAt(revision uint64) (v keyhistory.Version[KeyValue], err error) {
+	v.Put, err = s.client.GetAt(s.ctx, s.key, Revision(revision))
 	switch {
 	case errors.Is(err, ErrCompacted):
-		return keyVersion{}, keyhistory.ErrCompacted
+		return v, keyhistory.ErrCompacted
 	case errors.Is(err, ErrNotFound):
-		return keyVersion{}, nil
+		return v, nil
 	}
-	return versionOf(&Event{KeyValue: kv}), errors.Unwrap(err)
+	v.Revision, v.Bytes = uint64(v.Put.Revision), len(v.Put.Value)
+	return v, errors.Unwrap(err)
 }
 
-func versionOf(e *Event) keyVersion {
-	return keyVersion{Revision: uint64(e.Revision), Deleted: e.Deleted, Put: e.KeyValue, Bytes: len(e.Value),
-		Number: e.Version, Created: uint64(e.CreateRevision)}
-}
-
-func (s *historySource) WatchDeletes(first, last uint64, found func(uint64)) (retained uint64, err error) {
-	return s.watch(WatchOptions{NoPuts: true}, first, last, func(v keyVersion) bool {
-		found(v.Revision)
+func (s historySource) WatchDeletes(first, last uint64, found func(uint64)) (retained uint64, err error) {
+	o := WatchOptions{Key: s.key, From: Revision(first), NoPuts: true}
+	err = s.client.replay(s.ctx, o, Revision(last), func(e *Event) bool {
+		found(uint64(e.Revision))
 		return true
 	})
-}
-
-func (s *historySource) Replay(first, last uint64, bytes int, found func(keyVersion) bool) (uint64, error) {
-	return s.watch(WatchOptions{BufferBytes: max(bytes, replayBufferBytesMin)}, first, last, found)
-}
-
-func (s *historySource) watch(o WatchOptions, first, last uint64, found func(keyVersion) bool) (
-	retained uint64, err error,
-) {
-	o.Key, o.From = s.key, Revision(first)
-	err = s.client.replay(s.ctx, o, Revision(last), func(e *Event) bool { return found(versionOf(e)) })
 	if compacted, ok := errors.AsType[*CompactedError](err); ok {
 		return uint64(compacted.Threshold) + 1, nil
 	}

@@ -7,11 +7,25 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 )
 
-func TestHistory(t *testing.T) {
-	c, stop := exampleClient()
-	defer stop()
+// inBothVersions runs a test in a cluster that serves whole pages of history, and in one that does not.
+func inBothVersions(t *testing.T, test func(*testing.T, *client.Client)) {
+	for _, version := range []clusterversion.Version{clusterversion.V15, clusterversion.V16} {
+		t.Run(fmt.Sprint(version), func(t *testing.T) {
+			address, stop := startNodeAt(version)
+			defer stop()
+			c := must(client.Open(t.Context(), client.Options{Endpoints: []string{address}, Logger: quiet()}))
+			defer c.Close()
+			test(t, c)
+		})
+	}
+}
+
+func TestHistory(t *testing.T) { inBothVersions(t, testHistory) }
+
+func testHistory(t *testing.T, c *client.Client) {
 	ctx, key := t.Context(), []byte("k")
 	if page := must(c.History(ctx, key, client.HistoryOptions{})); page.Versions != nil || page.Compacted != 0 {
 		t.Errorf("a new key has %+v", page)
@@ -50,7 +64,7 @@ func TestHistory(t *testing.T) {
 	}
 }
 
-func TestAPageOfHistoryTakesOneReadAndOneWatch(t *testing.T) {
+func TestAPageOfHistoryTakesOneRequest(t *testing.T) {
 	c, stop := exampleClient()
 	defer stop()
 	const versions, limit = 2500, 1000
@@ -66,7 +80,7 @@ func TestAPageOfHistoryTakesOneReadAndOneWatch(t *testing.T) {
 		before := c.Router().Stats().Attempts
 		page := must(c.History(ctx, key, o))
 		requests := c.Router().Stats().Attempts - before
-		if requests > 2 || len(page.Versions) != min(limit, int(left)) {
+		if requests != 1 || len(page.Versions) != min(limit, int(left)) {
 			t.Fatalf("%d of %d versions in %d requests", len(page.Versions), left, requests)
 		}
 		for _, v := range page.Versions {
@@ -76,5 +90,47 @@ func TestAPageOfHistoryTakesOneReadAndOneWatch(t *testing.T) {
 			left--
 		}
 		o.Revision = page.Next
+	}
+}
+
+func TestHistoryEndsAtACompaction(t *testing.T) {
+	inBothVersions(t, func(t *testing.T, c *client.Client) {
+		ctx, key := t.Context(), []byte("k")
+		var revisions []client.Revision // puts and deletes alternate
+		for range 3 {
+			revisions = append(revisions, must(c.Put(ctx, key, []byte("v"))), must(c.Delete(ctx, key)))
+		}
+		for i, compacted := range revisions {
+			check(c.Compact(ctx, compacted))
+			page := must(c.History(ctx, key, client.HistoryOptions{KeysOnly: true}))
+			var got []client.Revision
+			for _, v := range slices.Backward(page.Versions) {
+				if got = append(got, v.Revision); v.Value != nil {
+					t.Errorf("%+v has a value", v)
+				}
+			}
+			if !slices.Equal(got, revisions[i:]) || page.Next != 0 || page.Compacted > compacted ||
+				(i > 0 && page.Compacted != compacted) {
+				t.Errorf("compacted at %d: %+v", compacted, page)
+			}
+			page = must(c.History(ctx, key, client.HistoryOptions{Revision: compacted - 1}))
+			if i > 0 && (page.Versions != nil || page.Compacted != compacted) {
+				t.Errorf("below the compaction at %d: %+v", compacted, page)
+			}
+		}
+	})
+}
+
+func TestAPageOfHistoryEndsAfter16MiB(t *testing.T) {
+	c, stop := exampleClient()
+	defer stop()
+	ctx, key := t.Context(), []byte("k")
+	for range 20 {
+		must(c.Put(ctx, key, make([]byte, 1<<20)))
+	}
+	first := must(c.History(ctx, key, client.HistoryOptions{}))
+	rest := must(c.History(ctx, key, client.HistoryOptions{Revision: first.Next}))
+	if n := len(first.Versions); n < 16 || n+len(rest.Versions) != 20 || first.Next == 0 || rest.Next != 0 {
+		t.Errorf("%d versions and %d", n, len(rest.Versions))
 	}
 }

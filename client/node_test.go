@@ -25,15 +25,17 @@ func must[T any](v T, err error) T {
 }
 
 // startNode starts a real cluster of one node in this process, because that of package routertest has no watches.
-func startNode() (address string, stop func()) {
+func startNode() (address string, stop func()) { return startNodeAt(clusterversion.Newest) }
+
+func startNodeAt(version clusterversion.Version) (address string, stop func()) {
 	address, release, err := child.HoldPort()
 	check(err)
 	dir := must(os.MkdirTemp("", "kiloraft-client-"))
 	environment, done := prod.New(), make(chan struct{}, 1)
 	signal := func(storage.Identity) { done <- struct{}{} }
 	engine := must(storage.Open(storage.Config{Dir: dir, Env: environment, Logger: quiet(), Fatal: check,
-		InitialVersion: clusterversion.Newest}))
-	options := join.InitOptions{Shards: 2, Version: clusterversion.Newest}
+		InitialVersion: version}))
+	options := join.InitOptions{Shards: 2, Version: version}
 	check(join.Bootstrap(engine, environment, address, options, signal))
 	<-done
 	environment.Close()

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/router/routertest"
 	"github.com/kiloraft/kiloraft/shard"
@@ -72,10 +73,17 @@ func (f *faultyCluster) loseQuorum() {
 }
 
 func withFaults(t *testing.T, o client.Options, test func(*testing.T, *faultyCluster, *subject)) {
+	withFaultsAt(t, clusterversion.Newest, o, test)
+}
+
+func withFaultsAt(
+	t *testing.T, version clusterversion.Version, o client.Options, test func(*testing.T, *faultyCluster, *subject),
+) {
 	client.ForgetCalls()
 	defer client.ForgetCalls()
 	synctest.Test(t, func(t *testing.T) {
 		f := &faultyCluster{Direct: routertest.Direct{Cluster: routertest.NewCluster(1, 3, 2)}}
+		f.Cluster.Version = version
 		f.Cluster.Answer = func(_ shard.NodeID, _ *shard.Request, cmd *shard.Command) (p shard.Response, ok bool) {
 			if refusal := f.refusal.Load(); refusal != nil {
 				p.Err = (*refusal)(cmd)
@@ -108,7 +116,6 @@ func TestEveryCallEndsInTimeAndNamesTheCause(t *testing.T) {
 		{"no quorum", (*faultyCluster).loseQuorum, "needs a quorum", ""},
 		{"no leaders", (*faultyCluster).loseLeaders, "has no known leader", ""},
 		{"no answers", func(f *faultyCluster) { f.hung.Store(true) }, "", ""},
-		{"no watches", func(*faultyCluster) {}, "busy", "History"},
 		{"only the meta shard", func(f *faultyCluster) {
 			f.refuse(func(cmd *shard.Command) error {
 				if cmd.System() {
@@ -147,6 +154,17 @@ func TestEveryCallEndsInTimeAndNamesTheCause(t *testing.T) {
 				})
 			}
 		}
+	}
+}
+
+func TestHistoryOfAnOlderClusterEndsInTimeWithoutWatches(t *testing.T) {
+	history := func(ctx context.Context, s *subject) error {
+		return errorOf(s.History(ctx, keyK, client.HistoryOptions{}))
+	}
+	for _, o := range []client.Options{{Timeout: callTimeout}, {}} {
+		withFaultsAt(t, clusterversion.V15, o, func(t *testing.T, _ *faultyCluster, s *subject) {
+			expectGivesUp(t, o, "History", "busy", s, history)
+		})
 	}
 }
 

@@ -137,23 +137,14 @@ func (c *Client) watchFromNow(ctx context.Context, o *router.WatchOptions) (*rou
 	if err != nil {
 		return nil, err
 	}
-	o.After = revisions.Newest
-	watch, err := c.router.Watch(*o) // its subscriptions protect readers that do not wait for this call
+	start := make(chan Revision, 1)
+	watch, err := c.router.WatchFromNow(*o, revisions, func(after Revision) { start <- after })
 	if err != nil {
 		return nil, err
 	}
-	start := make(chan Revision, 1)
-	options := router.WatchStartOptions{Span: o.Span, Revisions: revisions}
-	cancel := c.router.AwaitWatchStart(options, func(after Revision, err error) {
-		if err != nil {
-			watch.Cancel(err) // Next reports it, as for any other From
-		}
-		start <- after
-	})
 	select {
 	case o.After = <-start:
 	case <-ctx.Done():
-		cancel(ctx.Err())
 		watch.Cancel(ctx.Err())
 		return nil, c.gaveUp(o.Span, ctx.Err())
 	}

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/router/routertest"
 	"github.com/kiloraft/kiloraft/shard"
@@ -69,8 +70,9 @@ func TestWatchFromNowBeginsWithoutAnUnavailableShard(t *testing.T) {
 }
 
 // openAnswering returns a client of a fake cluster that asks answer first.
-func openAnswering(t *testing.T, answer func(*shard.Command) error) *Client {
+func openAnswering(t *testing.T, version clusterversion.Version, answer func(*shard.Command) error) *Client {
 	cluster := routertest.NewCluster(1, 3, 1)
+	cluster.Version = version
 	cluster.Answer = func(_ shard.NodeID, q *shard.Request, cmd *shard.Command) (shard.Response, bool) {
 		err := answer(cmd)
 		return shard.Response{ID: q.ID, Err: err}, err != nil
@@ -86,7 +88,7 @@ func openAnswering(t *testing.T, answer func(*shard.Command) error) *Client {
 
 // A node of 0.14.0 refuses a watch of the newest revision if that is a delete, and older than the retention.
 func TestWatchFromNowOutlivesACompactedStart(t *testing.T) {
-	c := openAnswering(t, func(cmd *shard.Command) error {
+	c := openAnswering(t, clusterversion.V14, func(cmd *shard.Command) error {
 		switch {
 		case cmd.Kind != shard.KindWatch:
 			return nil
@@ -107,7 +109,7 @@ func TestWatchFromNowOutlivesACompactedStart(t *testing.T) {
 
 func TestQueueIsReadAgainAfterACompaction(t *testing.T) {
 	var compacted atomic.Bool
-	c := openAnswering(t, func(cmd *shard.Command) error {
+	c := openAnswering(t, clusterversion.Newest, func(cmd *shard.Command) error {
 		if cmd.Kind == shard.KindScan && !cmd.System() && !compacted.Swap(true) {
 			return shard.ErrCompacted
 		}

@@ -23,7 +23,8 @@ type Cutoffs struct {
 
 // checkCutoff refuses a read or a watch at a revision from before an import or a restore.
 func (s *Store) checkCutoff(r *Replica, c *shard.Command) error {
-	if c.Kind != shard.KindWatch && (c.Revision == 0 || c.Kind != shard.KindGet && c.Kind != shard.KindScan && c.Kind != shard.KindUsage) {
+	reads := c.Kind == shard.KindGet || c.Kind == shard.KindScan || c.Kind == shard.KindUsage || c.Kind == shard.KindHistory
+	if c.Kind != shard.KindWatch && (c.Revision == 0 || !reads) {
 		return nil
 	}
 	first := c.Revision
@@ -82,7 +83,7 @@ func (r *Replica) hides(st *Stream, at shard.Revision) bool {
 }
 
 // checkHistory returns nil if a view has all events of a span from a revision on, although that may be below the GC threshold.
-func (r *Replica) checkHistory(v *storage.View, span shard.Span, start shard.Revision, flags shard.WatchFlags) error {
+func (r *Replica) checkHistory(v view, span shard.Span, start shard.Revision, flags shard.WatchFlags) error {
 	// Deletes and lost writes from before a restore have left no trace. The cutoffs say so too, once this node has read them.
 	if state, _ := r.State(); start <= max(state.Restore.Threshold, shard.Revision(state.Role.Floor)) {
 		return &shard.CompactedError{Threshold: state.GCThreshold}

@@ -64,7 +64,7 @@ func (q *readQueue) addAll(reads []*read) {
 			gets = append(gets, rd)
 		case rd.r.shardID == shard.MetaID, rd.command.Validation: // routing and writes must not wait behind scans
 			q.batches.add(rd)
-		case kind == shard.KindScan, kind == shard.KindUsage, rd.command.HasRanges():
+		case kind == shard.KindScan, kind == shard.KindUsage, kind == shard.KindHistory, rd.command.HasRanges():
 			q.mu.Lock()
 			q.scans.push(rd)
 			q.mu.Unlock()

@@ -336,6 +336,10 @@ var errBroken = errors.New("a block with a bad checksum")
 func (brokenView) Get([]byte, shard.Revision) ([]byte, shard.Revision, bool, error) {
 	return nil, 0, false, errBroken
 }
+func (brokenView) EachVersion([]byte, shard.Revision, func(shard.Revision, storage.VersionHeader, []byte) bool) error {
+	return errBroken
+}
+func (brokenView) HasHistory(storage.HistoryQuery) (bool, error) { return false, errBroken }
 func (brokenView) Row([]byte, shard.Revision) (shard.Row, bool, error) {
 	return shard.Row{}, false, errBroken
 }

@@ -87,6 +87,7 @@ func keyPaths() []keyPath {
 	paths := []keyPath{
 		with("get", auth.Read, shard.Command{Kind: shard.KindGet}),
 		with("get at any replica", auth.Read, shard.Command{Kind: shard.KindGet, Revision: 5, AnyReplica: true}),
+		with("history", auth.Read, shard.Command{Kind: shard.KindHistory, Revision: 5}),
 		with("put", auth.Write, shard.Command{Kind: shard.KindPut}),
 		with("put with a lease, marked", auth.Write, shard.Command{Kind: shard.KindPut, Lease: 7, Retry: true}),
 		with("delete", auth.Write, shard.Command{Kind: shard.KindDelete}),

@@ -33,7 +33,7 @@ func standbyServes(mode role.Mode, c *shard.Command) bool {
 	switch c.Kind {
 	case role.KindAssign, role.KindReplay:
 		return true
-	case shard.KindGet, shard.KindScan, shard.KindUsage:
+	case shard.KindGet, shard.KindScan, shard.KindUsage, shard.KindHistory:
 		resumesCopy := c.Kind == shard.KindScan && c.PartialCopy && !c.AnyReplica
 		return c.Revision != 0 && (mode == role.Following || resumesCopy)
 	}

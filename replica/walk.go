@@ -9,7 +9,7 @@ import (
 // false if the command needs root, as one that is not listed does. The command has passed its Check and permitClient.
 func walk(c *shard.Command, visit func(auth.Operation)) (forUsers bool) {
 	switch c.Kind {
-	case shard.KindGet:
+	case shard.KindGet, shard.KindHistory:
 		if c.Key[0] != shard.SystemKeyspace { // otherwise a public record
 			visit(onKeys(auth.Read, c.Key, nil, 0))
 		}

@@ -54,6 +54,7 @@ type feedSource struct {
 	feed   *feed.Feed
 
 	withoutParts atomic.Bool // step 4; stored on the group's turn, after the state's events are published
+	stopped      atomic.Bool
 
 	// Owned by the group's turn:
 	events    []shard.Event  // of the batch that is being applied
@@ -129,15 +130,23 @@ func (x *feedSource) Target() shard.Target { return x.target }
 func (x *feedSource) Start(f *feed.Feed) {
 	x.feed = f
 	x.r.group.RunOnTurn(func() {
-		if !x.endIfOver() {
-			x.r.source.Store(x)
-			x.publish()
+		if x.endIfOver() {
+			return
 		}
+		x.r.source.Store(x)
+		if x.stopped.Load() { // Stop has found nothing to remove
+			x.Stop()
+			return
+		}
+		x.confirmed = x.r.closureRevision(x.target.EpochVersion) // in a quiet cluster that spares the first question
+		x.publish()
 	}, f.End)
 }
 
+// Stop takes no turn. The feed has no subscriptions, so it may miss a part of the batch that is being applied.
 func (x *feedSource) Stop() {
-	x.r.group.RunOnTurn(func() { x.r.source.CompareAndSwap(x, nil) }, func(error) {})
+	x.stopped.Store(true)
+	x.r.source.CompareAndSwap(x, nil)
 }
 
 func (x *feedSource) CloseUpTo(revision shard.Revision) {

@@ -72,6 +72,9 @@ func (s *subscription) command() shard.Command {
 	if s.omits {
 		c.Watch |= shard.WatchOmitValues
 	}
+	if s.watch.start != nil && !s.located {
+		c.Watch |= shard.WatchConfirmsStart
+	}
 	if len(s.watch.subscriptions) > 1 {
 		c.Op.Sequence = s.watch.number
 	}
@@ -155,6 +158,8 @@ func (s *subscription) received(conn *connection, res *shard.Result) {
 		s.located = true
 		w.unlocated--
 	}
+	// Many watches never get an event, so the first credit is raised only when it is in use.
+	keepsCredit := !s.answered && len(res.Value) == 0 && s.credit == firstCreditMax
 	s.answered, s.closed = true, max(s.closed, res.Revision)
 	if res.Count == 0 { // the node does not say which events are exclusive
 		s.shared = max(s.shared, res.Revision)
@@ -171,7 +176,9 @@ func (s *subscription) received(conn *connection, res *shard.Result) {
 	if s.bundle == nil && (s.credit <= 0 || (len(res.Value) > 0 && s.credit < s.share()/4)) {
 		s.starved = true
 	}
-	s.renewLater()
+	if !keepsCredit || mayCoalesce(s.before, s) || mayCoalesce(s, s.after) {
+		s.renewLater()
+	}
 	w.serveLater()
 }
 

@@ -86,6 +86,9 @@ type Watch struct {
 
 	unlocated   int  // subscriptions that no node has answered yet; each may still turn out to span several shards
 	established bool // unlocated has been 0, so the watch is not new
+
+	// start waits until unlocated is 0. Meanwhile the subscriptions have shard.WatchConfirmsStart. It may be nil.
+	start *startBarrier
 }
 
 type nextFunc = func(events []shard.Event, closed shard.Revision, err error)
@@ -94,8 +97,11 @@ const defaultWatchBufferBytes = 8 << 20
 
 // Watch begins a watch, and keeps none of the options' slices. The caller cancels the watch unless Next has failed. The
 // error is an InvalidError, that of IdleMeter or Admit, or ErrClosed.
-func (r *Router) Watch(o WatchOptions) (*Watch, error) {
-	if o.Flags&shard.WatchOmitValues != 0 {
+func (r *Router) Watch(o WatchOptions) (*Watch, error) { return r.watch(o, func(*Watch) {}) }
+
+// watch is Watch with a function that the turn calls before it starts the first subscription.
+func (r *Router) watch(o WatchOptions, begin func(*Watch)) (*Watch, error) {
+	if o.Flags&(shard.WatchOmitValues|shard.WatchConfirmsStart) != 0 {
 		return nil, &shard.InvalidError{Field: "options", Reason: "are not those of a watch"}
 	}
 	o.Span = shard.Span{Start: bytes.Clone(o.Span.Start), End: bytes.Clone(o.Span.End)}
@@ -112,7 +118,7 @@ func (r *Router) Watch(o WatchOptions) (*Watch, error) {
 	if w.err != nil {
 		return nil, w.abandon(w.err)
 	}
-	if !w.post(func() {}) {
+	if !w.post(func() { begin(w) }) {
 		return nil, w.abandon(ErrClosed)
 	}
 	return w, nil
@@ -225,6 +231,9 @@ func (w *Watch) serve() {
 		w.merger, w.divider = merger{}, divider{}
 		w.meter()
 		w.answer(nil, 0)
+	}
+	if w.start != nil && (w.err != nil || w.unlocated == 0) {
+		w.start.answered(nil, 0, w.err)
 	}
 	if done := w.checked; done != nil {
 		w.checked = nil

@@ -8,9 +8,12 @@ package router
 //
 // # The simple case
 //
-// The watch opens when its shards are closed up to its start. It cannot tell that by itself, because its subscriptions
-// count as closed up to there. So a second watch, the barrier, begins one revision earlier and asks for progress. It
-// selects no events, or an exclusive one would take its frontier past a shard that is behind (watch_merge.go).
+// The watch opens when its shards are closed up to its start, which a barrier waits for. The leaders hold the first
+// response of each subscription back until then (shard.WatchConfirmsStart), so opening takes one round trip.
+//
+// Below cluster version 16 they cannot, and a subscription counts as closed up to its start anyway. So the barrier has a
+// second watch, which begins one revision earlier and asks for progress. That selects no events, or an exclusive one
+// would take its frontier past a shard that is behind (watch_merge.go).
 //
 // # What breaks
 //
@@ -36,6 +39,7 @@ import (
 	"maps"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -71,10 +75,34 @@ type outage struct {
 // startBarrier decides when a watch from now opens. It belongs to the turn.
 type startBarrier struct {
 	watch     *Watch
+	borrowed  bool // the watch is the caller's, and outlasts the barrier
 	revisions shard.Revisions
 	began     time.Duration
 	timer     timer
 	done      func(after shard.Revision, err error) // nil when it was called
+}
+
+// WatchFromNow is Watch after the newest revision, together with AwaitWatchStart. It ignores o.After. If done gets an
+// earlier revision, the caller cancels the watch and begins another one there. A failure of the barrier is reported by
+// the watch. After an error done is not called.
+func (r *Router) WatchFromNow(o WatchOptions, revisions shard.Revisions, done func(after shard.Revision)) (*Watch, error) {
+	o.After = revisions.Newest
+	if r.RequestVersion(clusterversion.V16) {
+		b := &startBarrier{borrowed: true, revisions: revisions, done: func(after shard.Revision, _ error) { done(after) }}
+		return r.watch(o, b.beginConfirmed)
+	}
+	// The subscriptions of the watch protect readers that do not wait for done, so they are first.
+	w, err := r.Watch(o)
+	if err != nil {
+		return nil, err
+	}
+	r.AwaitWatchStart(WatchStartOptions{Span: o.Span, Revisions: revisions}, func(after shard.Revision, err error) {
+		if err != nil {
+			w.Cancel(err)
+		}
+		done(after)
+	})
+	return w, nil
 }
 
 // AwaitWatchStart calls done once, within WatchStartWaitMax, with the revision after which a watch from now begins.
@@ -84,23 +112,35 @@ type startBarrier struct {
 // is then the newest one.
 func (r *Router) AwaitWatchStart(o WatchStartOptions, done func(after shard.Revision, err error)) (cancel func(error)) {
 	newest := o.Revisions.Newest
-	w, err := r.Watch(WatchOptions{Span: o.Span, After: newest - 1, Flags: shard.WatchNoPuts | shard.WatchNoDeletes,
-		IdleMeter: o.IdleMeter})
+	b := &startBarrier{revisions: o.Revisions, done: done}
+	options, begin := WatchOptions{Span: o.Span, After: newest, Flags: shard.WatchNoPuts | shard.WatchNoDeletes,
+		IdleMeter: o.IdleMeter}, b.beginConfirmed
+	if !r.IsActive(clusterversion.V16) {
+		options.After, begin = newest-1, b.beginAsking
+	}
+	w, err := r.watch(options, begin)
 	if err != nil {
 		done(newest, err)
 		return func(error) {}
 	}
-	b := &startBarrier{watch: w, revisions: o.Revisions, done: done}
-	b.timer.owner = timerFunc(b.advance)
-	w.RequestProgress(newest)
-	if posted := w.post(b.begin); !posted {
-		done(newest, ErrClosed)
-	}
 	return w.Cancel
 }
 
-func (b *startBarrier) begin() {
-	b.began, b.watch.next = b.watch.router.now, b.answered
+// beginConfirmed waits for the first responses of a watch that begins after the newest revision.
+func (b *startBarrier) beginConfirmed(w *Watch) {
+	w.start = b
+	b.begin(w)
+}
+
+// beginAsking waits for the progress of a watch that begins one revision earlier.
+func (b *startBarrier) beginAsking(w *Watch) {
+	w.next = b.answered
+	w.RequestProgress(b.revisions.Newest)
+	b.begin(w)
+}
+
+func (b *startBarrier) begin(w *Watch) {
+	b.watch, b.began, b.timer.owner = w, w.router.now, timerFunc(b.advance)
 	b.advance()
 }
 
@@ -116,6 +156,9 @@ func (b *startBarrier) advance() {
 		r.timers.set(&b.timer, deadline)
 	case !b.lacksShard(waited):
 		r.timers.set(&b.timer, min(r.now+max(waited, tick), deadline))
+	case o.probe == nil && b.borrowed: // the caller will cancel its watch, so another barrier has to be the probe
+		r.AwaitWatchStart(WatchStartOptions{Span: b.watch.options.Span, Revisions: b.revisions}, func(shard.Revision, error) {})
+		b.end(min(o.revision, b.revisions.Newest), nil)
 	case o.probe == nil:
 		o.probe = b
 		r.timers.set(&b.timer, deadline)
@@ -132,7 +175,8 @@ func (b *startBarrier) awaited(yield func(*subscription) bool) {
 		if s.bundle != nil {
 			closed = max(closed, s.bundle.closed)
 		}
-		if closed < b.revisions.Newest && !yield(s) {
+		isUnconfirmed := b.watch.start == b && !s.located
+		if (isUnconfirmed || closed < b.revisions.Newest) && !yield(s) {
 			return
 		}
 	}
@@ -168,7 +212,7 @@ func (b *startBarrier) noteOutage() {
 	}
 }
 
-// answered is the barrier's nextFunc.
+// answered is called when the shards are closed, or the barrier's watch has failed. It is a nextFunc.
 func (b *startBarrier) answered(_ []shard.Event, _ shard.Revision, err error) {
 	// A node of 0.14.0 refuses a revision that is older than the retention. Its write is then long over.
 	if errors.Is(err, shard.ErrCompacted) {
@@ -189,8 +233,11 @@ func (b *startBarrier) end(after shard.Revision, err error) {
 	if r.outage.probe == b {
 		r.outage.probe = nil
 	}
-	b.watch.next = nil
-	b.watch.Cancel(ErrClosed)
+	b.watch.start = nil
+	if !b.borrowed {
+		b.watch.next = nil
+		b.watch.Cancel(ErrClosed)
+	}
 	b.open(after, err)
 }
 

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/console"
 	"github.com/kiloraft/kiloraft/server/internal/gateway"
@@ -65,6 +66,10 @@ func (s *server) addConsoleRoutes(mux *http.ServeMux, hosts []string) {
 	mux.Handle(console.Path, console.New(console.Config{
 		Hosts: hosts, Started: s.health.started, Calls: s.console.calls, Admit: s.security.gate().admitViewer, Doctor: s.console.doctor,
 		Identify: s.security.gate().identifyViewer, Node: s.describeNode, Keys: mux,
+		History: func(ctx context.Context, key []byte, o client.HistoryOptions) (client.HistoryPage, error) {
+			return client.FromRouter(s.node.Router()).History(ctx, key, o)
+		},
+		Compacted: func() client.Revision { return max(s.node.Store().Compacted(), s.node.Store().OldestReadable()) },
 	}))
 	relative := func(*http.Request) string { return "." + console.Path } // a proxy may serve the port under a path
 	for _, pattern := range []string{"/{$}", strings.TrimSuffix(console.Path, "/")} {

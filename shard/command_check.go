@@ -24,6 +24,8 @@ func (c *Command) Check() error {
 		if err := c.checkSpan(); err != nil {
 			return err
 		}
+	case KindHistory:
+		return c.checkHistory()
 	case KindWatch:
 		return c.checkWatch()
 	case KindWatchControl:
@@ -86,6 +88,21 @@ func (c *Command) checkChosenRevision() error {
 		return &InvalidError{Field: "command", Reason: "is stale, and no read of user keys at any replica"}
 	case c.AtNewest && ((!isGet && !isScan) || c.AnyReplica || c.Revision != 0):
 		return &InvalidError{Field: "command", Reason: "is at the newest revision, and no plain read of user keys"}
+	}
+	return nil
+}
+
+func (c *Command) checkHistory() error {
+	if err := c.checkKey(); err != nil {
+		return err
+	}
+	switch {
+	case c.System():
+		return &InvalidError{Field: "key", Reason: "is in the system keyspace, which has no versions"}
+	case c.AtNewest == (c.Revision != 0):
+		return &InvalidError{Field: "history", Reason: "must be read either at a revision or at the newest one"}
+	case c.Reverse || c.AnyReplica:
+		return &InvalidError{Field: "options", Reason: "are not those of a history"}
 	}
 	return nil
 }

@@ -28,7 +28,7 @@ func (c *Command) anyKeys(above Revision, is func(KeyRange, keyUse) bool) bool {
 	switch c.Kind {
 	case KindPut, KindDelete:
 		return is(KeyRange{Start: c.Key}, useWrite)
-	case KindGet:
+	case KindGet, KindHistory:
 		return is(KeyRange{Start: c.Key}, useRead)
 	case KindDeleteRange:
 		return is(KeyRange{c.Start, c.End}, useWrite)

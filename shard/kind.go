@@ -43,6 +43,7 @@ var kinds = [256]struct {
 	KindGetChanged:    {"get-changed", SenderNode, 0},
 	KindScan:          {"scan", SenderClient, ranged},
 	KindUsage:         {"usage", SenderNode, ranged},
+	KindHistory:       {"history", SenderClient, 0},
 	KindBatch:         {"batch", SenderClient, logged},
 	KindDeleteRange:   {"delete-range", SenderClient, logged | ranged},
 	KindDeleteLeased:  {"delete-leased", SenderNode, 0}, // only within a batch
@@ -115,6 +116,7 @@ var kindsSince = [256]clusterversion.Version{
 	KindMayAttach: clusterversion.V15,
 	KindAdd:       clusterversion.V15,
 	KindAppend:    clusterversion.V16,
+	KindHistory:   clusterversion.V16,
 }
 
 // Name returns the kind's name, such as "delete-range". It is empty for a number that is no kind.

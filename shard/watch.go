@@ -47,6 +47,9 @@ const (
 	// WatchOmitValues lets the node leave out large values, because the subscriber has a replica of the shard (package
 	// localvalues). A command of KindWatchControl may add it to a subscription.
 	WatchOmitValues
+	// WatchConfirmsStart holds the first response back until the span is closed up to the subscription's Revision, which
+	// must have been allocated. It exists from cluster version 16 on.
+	WatchConfirmsStart
 
 	watchFlagsKnown = 1<<iota - 1
 )

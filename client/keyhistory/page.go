@@ -2,8 +2,8 @@ package keyhistory
 
 import "errors"
 
-// pageBytesMax ends a page of large values early.
-const pageBytesMax = 16 << 20
+// PageBytesMax ends a page of large values early.
+const PageBytesMax = 16 << 20
 
 // ErrCompacted is the error of Source.ReadAt for a revision that can no longer be read.
 var ErrCompacted = errors.New("the revision is compacted")
@@ -14,8 +14,6 @@ type Version[P any] struct {
 	Deleted  bool
 	Put      P
 	Bytes    int // that Put holds
-	// Number counts the puts since the key was created at the revision Created. Only ReplayPage needs them.
-	Number, Created uint64
 }
 
 // Source reads one key. P is what it tells of a put.
@@ -56,7 +54,7 @@ func ReadPage[P any](source Source[P], revision uint64, limit int) (page Page[P]
 			page.Compacted = min(deletes.compacted, revision+1)
 			break
 		}
-		if len(page.Versions) == limit || bytes >= pageBytesMax {
+		if len(page.Versions) == limit || bytes >= PageBytesMax {
 			page.Next = revision // not that of v, which may be compacted
 			break
 		}

@@ -63,7 +63,7 @@ func TestPagesHaveEveryVersionDownToTheCutOff(t *testing.T) {
 }
 
 func TestLargeValuesEndAPage(t *testing.T) {
-	page, err := ReadPage(timeline{changes: ".ppp", bytes: pageBytesMax / 2}, 3, 10)
+	page, err := ReadPage(timeline{changes: ".ppp", bytes: PageBytesMax / 2}, 3, 10)
 	if len(page.Versions) != 2 || page.Next != 1 {
 		t.Errorf("%+v, %v", page, err)
 	}

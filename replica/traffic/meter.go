@@ -25,7 +25,7 @@ type Meter struct {
 // Of returns the requests among which a command counts, or nil if it does not count.
 func (m *Meter) Of(c *shard.Command) *Requests {
 	switch c.Kind {
-	case shard.KindGet, shard.KindScan:
+	case shard.KindGet, shard.KindScan, shard.KindHistory:
 		if !c.System() {
 			return &m.Reads
 		}

@@ -361,11 +361,35 @@ func (c *Cluster) executeRead(cmd *shard.Command) shard.Result {
 			res.Revision = revision
 		}
 		return res
+	case shard.KindHistory:
+		return c.history(cmd, revision)
 	case shard.KindAllocate:
 		c.revision += shard.Revision(cmd.Limit)
 		return shard.Revisions{Newest: c.revision}.Result(cmd.Limit)
 	}
 	return shard.Result{}
+}
+
+func (c *Cluster) history(cmd *shard.Command, revision shard.Revision) shard.Result {
+	res := shard.Result{Revision: revision}
+	for _, v := range slices.Backward(c.values[string(cmd.Key)]) {
+		if v.revision > revision || v.marker {
+			continue
+		}
+		if res.Found = len(res.Rows) > 0 && uint64(len(res.Rows)) == cmd.Limit; res.Found {
+			return res
+		}
+		row := shard.Row{Key: cmd.Key, Revision: v.revision}
+		if !v.tombstone {
+			row.Value, row.KeyMeta = v.bytes, shard.KeyMeta{CreateRevision: v.revision, Version: 1}
+		}
+		res.Rows, res.Count = append(res.Rows, row), uint64(v.revision)
+		if v.revision <= c.GCThreshold {
+			return res
+		}
+	}
+	res.Count = 0
+	return res
 }
 
 func (c *Cluster) scan(cmd *shard.Command, revision shard.Revision) (res shard.Result) {

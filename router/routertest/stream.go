@@ -2,6 +2,7 @@ package routertest
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 
 	"github.com/kiloraft/kiloraft/router"
@@ -22,6 +23,9 @@ type sessionOnNode struct {
 	node    shard.NodeID
 	session shard.Session
 }
+
+// ErrWithheld is the error by which Cluster.Answer leaves a request of a stream without a response.
+var ErrWithheld = errors.New("the response is withheld")
 
 // Open returns the end of a new stream to a node.
 func (c *Cluster) Open(n shard.NodeID) *Stream {
@@ -50,7 +54,7 @@ func (s *Stream) Handle(frame []byte) ([]byte, error) {
 		if !replaced {
 			p = c.answer(s.node, &q)
 		}
-		if q.ID == 0 || shard.Kind(q.Command[0]) != shard.KindWatchControl {
+		if !errors.Is(p.Err, ErrWithheld) && (q.ID == 0 || shard.Kind(q.Command[0]) != shard.KindWatchControl) {
 			out = shard.AppendResponse(out, &p)
 		}
 	})

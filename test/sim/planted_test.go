@@ -347,6 +347,7 @@ var pendingBugs = map[planted.Bug]string{
 	planted.HoldAfterAdvance:            "replica/internal/feed's tests cover it",
 	planted.FloorNotRaised:              "likewise",
 	planted.EndedWithoutClosing:         "likewise",
+	planted.OpenStartConfirmed:          "likewise",
 	planted.ExclusiveBeyondSpan:         "likewise",
 	planted.FragmentRepeated:            "router's tests cover it",
 	planted.SweepAborted:                "it takes a late answer at an exact step; replica's tests cover it",

@@ -118,9 +118,8 @@ func (x *readsAfterWatches) watchAndRead(s *Script) {
 		if over = err != nil; over {
 			return
 		}
-		watch := watcher.watch(router.WatchOptions{Span: shard.UserSpan(), After: newest.Revision}, func() {}).watch
-		o := router.WatchStartOptions{Span: shard.UserSpan(), Revisions: shard.Revisions{Newest: newest.Revision}}
-		watcher.core.AwaitWatchStart(o, func(after shard.Revision, err error) {
+		var watch *router.Watch
+		opened := func(after shard.Revision, err error) {
 			s.run.cluster.checker.check(err)
 			reader.do(shard.Command{Kind: shard.KindGet, Key: x.key}, patient, 0, func(res shard.Result, err error) {
 				if over = true; err == nil && res.Found {
@@ -128,7 +127,16 @@ func (x *readsAfterWatches) watchAndRead(s *Script) {
 				}
 				watch.Cancel(context.Canceled)
 			})
-		})
+		}
+		o := router.WatchOptions{Span: shard.UserSpan(), After: newest.Revision}
+		revisions := shard.Revisions{Newest: newest.Revision}
+		if len(x.pairs)%2 == 0 { // as etcd's API does
+			watch = watcher.watch(o, func() {}).watch
+			watcher.core.AwaitWatchStart(router.WatchStartOptions{Span: o.Span, Revisions: revisions}, opened)
+			return
+		}
+		watch, err = watcher.core.WatchFromNow(o, revisions, func(after shard.Revision) { opened(after, nil) })
+		s.run.cluster.checker.check(err)
 	})
 	s.Until("a read has followed a watch", func() bool { return over })
 }

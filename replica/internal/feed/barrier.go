@@ -46,7 +46,7 @@ func (f *Feed) setBarriers(barriers []*Barrier) {
 // resumeHeld lets those subscriptions go on whose barriers have ended, or whose reach has risen.
 func (f *Feed) resumeHeld() {
 	for range f.held.Len() {
-		if s := first(&f.held); s.isLimited() && s.closed() >= s.reach() {
+		if s := first(&f.held); s.isLimited() && s.closed() >= s.reach() && !s.awaitsStart {
 			s.waitIn(&f.held)
 		} else {
 			s.catchUp()

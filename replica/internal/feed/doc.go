@@ -17,6 +17,9 @@
 // A client asks for X if it holds an event of another shard at X. Subscriptions without events and
 // questions get nothing, and cost only their memory.
 //
+// A watch from now opens when its shards are closed up to its start. With shard.WatchConfirmsStart, a subscription asks
+// for that by itself, and its first response is the answer.
+//
 // # A watch over many shards
 //
 // The live subscriptions that a watch has on this node form a bundle (bundle.go). The client asks the bundle, and

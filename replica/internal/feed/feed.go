@@ -60,6 +60,7 @@ type Feed struct {
 	// Owned by the hub's queue:
 	subscriptions spanIndex // empty once the feed has ended
 	ring          ring
+	begun         bool // it has taken the first update
 	closed        shard.Revision
 	shared        shard.Revision // the events above it are exclusive
 	asked         shard.Revision // of the last CloseUpTo
@@ -78,6 +79,7 @@ type Feed struct {
 
 type feedMail struct {
 	listed        bool // in the inbox
+	updated       bool
 	events        []shard.Event
 	bytes         int
 	floor, closed shard.Revision // events up to floor may be missing
@@ -105,7 +107,7 @@ func (f *Feed) Publish(u Update) {
 		h.mailBytes += bytes
 	}
 	m.floor = max(m.floor, u.Floor)
-	m.closed, m.barriers = max(m.closed, u.Closed), u.Barriers
+	m.closed, m.barriers, m.updated = max(m.closed, u.Closed), u.Barriers, true
 	if !mayWait {
 		f.unlockAndWake()
 		return
@@ -178,6 +180,8 @@ func (f *Feed) applyMail(m *feedMail) {
 	f.shared = max(f.shared, m.shared)
 	f.ring.dropUpTo(m.floor)
 	f.ring.add(m.events)
+	isFirst := m.updated && !f.begun
+	f.begun = f.begun || m.updated
 	barriers := m.barriers
 	before, barriersChanged := f.closed, !slices.Equal(barriers, f.barriers)
 	if barriersChanged {
@@ -185,6 +189,8 @@ func (f *Feed) applyMail(m *feedMail) {
 	}
 	if m.closed > f.closed {
 		f.advance(m.closed)
+	} else if isFirst {
+		f.awaitAgain()
 	}
 	if barriersChanged || slices.ContainsFunc(barriers, func(b *Barrier) bool { return b.UpTo > before }) {
 		f.resumeHeld()
@@ -219,6 +225,10 @@ func (f *Feed) advance(closed shard.Revision) {
 			}
 		}
 	}
+	f.awaitAgain()
+}
+
+func (f *Feed) awaitAgain() {
 	for range f.waiting.Len() {
 		f.await(first(&f.waiting))
 	}
@@ -262,24 +272,24 @@ func revisionsOf(events []shard.Event) iter.Seq[[]shard.Event] {
 }
 
 // await tells a live subscription, or its bundle, when the feed is closed up to the revision that it wants, which was allocated.
-// The source has one question at a time.
+// The source has one question at a time, and none before its first update, which often makes it needless.
 func (f *Feed) await(s *subscription) {
 	if s.wanted <= f.closed {
 		s.waitIn(nil)
 		if s.member.bundle != nil {
 			s.endWait()
-		} else if s.closed() < s.wanted {
+		} else if s.closed() < s.wanted || s.awaitsStart {
 			s.sendClosed()
 		}
 		return
 	}
-	if f.asked <= f.closed {
+	if f.asked <= f.closed && f.held.Len() == 0 {
+		f.heldBackAt.Store(int64(f.hub.cfg.Env.Now()))
+	}
+	if f.asked <= f.closed && f.begun {
 		f.asked = s.wanted
 		for e := f.waiting.Front(); e != nil; e = e.Next() {
 			f.asked = max(f.asked, e.Value.(*subscription).wanted)
-		}
-		if f.held.Len() == 0 {
-			f.heldBackAt.Store(int64(f.hub.cfg.Env.Now()))
 		}
 		f.source.CloseUpTo(f.asked)
 	}

@@ -25,6 +25,8 @@ type harness struct {
 
 	queue, pool, leader, oracle *envtest.Queue
 
+	questions int // calls of CloseUpTo
+
 	reads   int   // calls of Read
 	readErr error // their outcome
 	padding int   // bytes before each value
@@ -92,6 +94,7 @@ func (h *harness) CloseUpTo(r shard.Revision) {
 	if r > h.newest {
 		h.t.Fatalf("asked to close %d, the newest revision is %d", r, h.newest)
 	}
+	h.questions++
 	h.leader.Submit(func() { h.close(r) })
 }
 

@@ -14,6 +14,7 @@ func TestPlantedBugs(t *testing.T) {
 		{Bug: planted.HoldAfterAdvance, Test: TestUnrelatedWatchGoesOn},
 		{Bug: planted.FloorNotRaised, Test: TestUnrelatedWatchGoesOn},
 		{Bug: planted.EndedWithoutClosing, Test: TestFeedThatEndsTellsItsClosedRevision},
+		{Bug: planted.OpenStartConfirmed, Test: TestFirstResponseConfirmsTheStart},
 		{Bug: planted.ExclusiveBeyondSpan, Test: TestRevisionOfTwoSubscriptionsIsNotExclusive},
 	})
 }

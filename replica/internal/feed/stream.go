@@ -49,6 +49,9 @@ func (st *Stream) Subscribe(
 ) error {
 	s := &subscription{stream: st, id: id, watch: c.Op.Sequence, reply: reply, source: source, flags: c.Watch, next: after(c.Revision),
 		span: shard.Span{Start: bytes.Clone(c.Start), End: bytes.Clone(c.End)}, oldest: oldest}
+	if c.Watch&shard.WatchConfirmsStart != 0 {
+		s.awaitsStart, s.wanted = true, c.Revision
+	}
 	if isOneKey(s.span) {
 		s.span.Start = s.span.End[:len(c.Start)] // the second copy is the one in spanIndex
 	}

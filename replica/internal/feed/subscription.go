@@ -34,6 +34,7 @@ type subscription struct {
 	shared      shard.Revision // like Feed.shared, for the events of its shard outside its span
 	credit      int
 	wanted      shard.Revision // the client waits to hear that this is closed
+	awaitsStart bool           // it owes a first response, once its span is closed up to its start
 	unsent      []*shard.Event // of the next response; empty between steps
 	unsentSize  int
 	lastSent    shard.Revision // of the last event that was sent
@@ -135,8 +136,8 @@ func (s *subscription) catchUp() {
 			s.stall()
 			return
 		}
-		if s.setState(reading); s.member.bundle != nil {
-			s.send() // it leaves
+		if s.setState(reading); s.member.bundle != nil || s.awaitsStart {
+			s.send() // it leaves, or its watch opens without waiting for the disk
 		}
 		f.hub.history.enqueue(s)
 		return
@@ -164,7 +165,7 @@ func (s *subscription) catchUp() {
 // ask lets a live subscription wait for the revision that its client wants.
 func (s *subscription) ask() {
 	switch h := s.feed.hub; {
-	case s.wanted <= s.closed():
+	case s.wanted <= s.closed() && !s.awaitsStart:
 		s.waitIn(nil)
 		s.endWait()
 	case s.wanted <= max(s.feed.closed, h.cfg.Newest()):
@@ -273,8 +274,12 @@ func (s *subscription) sendClosed() {
 	s.send()
 }
 
-// send sends a response.
+// send sends a response, unless that would confirm a start that is not closed. There are no events until it is.
 func (s *subscription) send() {
+	if s.awaitsStart && s.reach() < s.closed() {
+		return
+	}
+	s.awaitsStart = false
 	h := s.feed.hub
 	b := s.appendUnsent(h.response[:0])
 	if n := len(s.unsent); n > 0 {

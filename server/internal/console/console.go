@@ -12,6 +12,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/gateway"
 	"github.com/kiloraft/kiloraft/server/internal/httpport"
@@ -38,6 +39,10 @@ type Config struct {
 	Calls http.Handler
 	// Keys serves the port's paths below /v3/.
 	Keys http.Handler
+	// History is that of the node's own client, which may read all keys.
+	History func(ctx context.Context, key []byte, o client.HistoryOptions) (client.HistoryPage, error)
+	// Compacted returns the newest compacted revision that the node has heard of.
+	Compacted func() client.Revision
 	// Admit returns the caller if it has the rights for a method of Routes. A refusal names route.
 	Admit func(ctx context.Context, route, method string) (authn.Caller, error)
 	// Identify returns the caller if it is any user. Unlike Admit, it records no refusal of a caller without a token.

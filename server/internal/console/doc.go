@@ -11,9 +11,10 @@
 //	POST /console/api/WhoAmI  the caller's name and rights, or why it is refused (whoami.go)
 //	POST /console/api/Doctor  the findings of package doctor (doctor.go)
 //	POST /console/api/List    a page of the tree of keys, by package listing (list.go)
-//	POST /console/api/Versions  a page of a key's versions, by package keyhistory (versions.go)
+//	POST /console/api/Versions  a page of a key's versions (versions.go)
 //
-// The pages read keys and log in through etcd's API under /v3/, like any client. So do List and Versions.
+// The pages read keys and log in through etcd's API under /v3/, like any client. So does List. Versions reads the key
+// in that way, too, and only then asks the node's client for its history, which etcd's API does not have.
 //
 // # Invariants
 //

@@ -53,35 +53,21 @@ func (c *console) list(r *http.Request) ([]child, error) {
 // rangeAnswer is what the console needs of the JSON of a Range, or of its error.
 type rangeAnswer struct {
 	Header  struct{ Revision json.Number }
-	Kvs     []keyValue
+	Kvs     []struct{ Key []byte }
 	More    bool
 	Code    codes.Code
 	Message string
 }
 
-type keyValue struct {
-	Key         []byte
-	ModRevision uint64 `json:"mod_revision,string"`
-	Version     uint64 `json:"version,string"`
-}
-
 // message is a request of etcd's API as JSON.
 type message map[string]any
 
-// callEtcd makes a call that has the connection and the headers of r. So it has the viewer's rights, rates and budget,
-// and the console needs no way of its own to the keys.
-func (c *console) callEtcd(w http.ResponseWriter, r *http.Request, path string, requests ...message) {
-	call, body := r.Clone(r.Context()), new(bytes.Buffer)
-	for _, q := range requests {
-		_ = json.NewEncoder(body).Encode(q) // always encodes
-	}
-	call.URL, call.Body, call.ContentLength = &url.URL{Path: path}, io.NopCloser(body), int64(body.Len())
-	c.Keys.ServeHTTP(w, call)
-}
-
+// callRange makes a call that has the connection and the headers of r. So it has the viewer's rights, rates and budget.
 func (c *console) callRange(r *http.Request, request message) (answer rangeAnswer, err error) {
-	response := new(responseBuffer)
-	c.callEtcd(response, r, "/v3/kv/range", request)
+	call, body, response := r.Clone(r.Context()), new(bytes.Buffer), new(responseBuffer)
+	_ = json.NewEncoder(body).Encode(request) // always encodes
+	call.URL, call.Body, call.ContentLength = &url.URL{Path: "/v3/kv/range"}, io.NopCloser(body), int64(body.Len())
+	c.Keys.ServeHTTP(response, call)
 	if json.Unmarshal(response.Bytes(), &answer) != nil {
 		return answer, status.Error(codes.Unimplemented, "this port does not serve etcd's API as JSON")
 	}

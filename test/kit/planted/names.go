@@ -355,6 +355,7 @@ const (
 	HoldAfterAdvance            Bug = "hold-after-advance: a watch is closed beyond a large delete that holds its keys"
 	FloorNotRaised              Bug = "floor-not-raised: the events of a sweep are looked for in the ring"
 	FragmentRepeated            Bug = "fragment-repeated: a resumed subscription repeats the beginning of a revision"
+	OpenStartConfirmed          Bug = "open-start-confirmed: a feed confirms a start that is not closed"
 	EndedWithoutClosing         Bug = "ended-without-closing: a feed ends without telling its closed revision"
 	ExclusiveBeyondSpan         Bug = "exclusive-beyond-span: two subscriptions in one shard divide a revision"
 	CutUnclosed                 Bug = "cut-unclosed: a file of events ends at a revision that is not closed"
@@ -463,6 +464,7 @@ func Bugs() []Bug {
 		SettledWithoutLease, SettledWithUnappliedEntries, SettledInSpiteOfWrites, SettledInSpiteOfParts, TransactionTakenAsExclusive, BundleKeepsStalled,
 		FallbackSkipsEvents, FrameOvertakesHeld,
 		HoldAfterAdvance, FloorNotRaised, FragmentRepeated, EndedWithoutClosing, ExclusiveBeyondSpan,
+		OpenStartConfirmed,
 		UnclosedEventsKept, EarlierAttemptHeard, FailedAttemptHeard,
 		PinnedErased, PinnedInstalls, AbsorbedDeletesData, NoTakeOver, TakeOverLeaks, EraseBeforeInstall,
 		TombstoneNotWritten, RemovalNotAnnounced, VoterRemovedAtOnce, CommitNotTold,

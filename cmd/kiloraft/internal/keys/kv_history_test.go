@@ -12,7 +12,7 @@ import (
 func TestKVHistory(t *testing.T) {
 	c := clitest.Command{Store: clitest.NewStore()}
 	c.Put("k", "k", "other", "k")
-	c.Store.GCThreshold, c.Store.Answer = 6, c.Store.ReplayWatches
+	c.Store.GCThreshold = 6
 	c.Run(t, "kv", "history", "k").Is(t, cli.ExitDone, "7\tput\tk\tv\n5\tput\tk\tv\n", cutOffText(5)+"\n")
 	c.Run(t, "kv", "history", "k", "--limit", "1").
 		Is(t, cli.ExitDone, "7\tput\tk\tv\n", "for older versions add --revision 6\n")
