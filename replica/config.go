@@ -57,6 +57,7 @@ type LeaseRights interface {
 	Attaching(ids []shard.LeaseID, keys []shard.LeasedKey, done func(dead []shard.LeaseID, err error))
 	AttachingAs(user string, keys []shard.LeasedKey, done func(allAlive bool, err error))
 	NoLeaseEnded(first, last shard.Revision) bool
+	OnlyWatched(ids []shard.LeaseID, allocated shard.Revision) bool
 }
 
 // Leases knows which leases on keys are alive. It is safe for concurrent use.

@@ -152,10 +152,15 @@ func (a *revisionAllocator) checkLeases() {
 		return
 	}
 	a.beginLeaseCheck()
-	a.r.store.askDead(ids, a.batch, func(dead []shard.LeaseID, err error) {
+	checked := func(dead []shard.LeaseID, err error) {
 		a.overtaken = a.endLeaseCheck()
 		a.leasesChecked(dead, err)
-	})
+	}
+	if cfg := &a.r.store.cfg; !cfg.ChecksLeaseRights() && cfg.LeaseRights.OnlyWatched(ids, last) {
+		cfg.Leases.Dead(ids, checked) // the lessor gives up its lists of their keys, so later puts need not ask
+		return
+	}
+	a.r.store.askDead(ids, a.batch, checked)
 }
 
 // earlyChecksHold reports whether all puts of batch have named their keys, and no lease has ended from then until a

@@ -201,6 +201,8 @@ func (l watchedLeases) NoLeaseEnded(first, last shard.Revision) bool {
 	return !l.ended && first == 4 && last == 5
 }
 
+func (watchedLeases) OnlyWatched([]shard.LeaseID, shard.Revision) bool { return true }
+
 func TestPutNamesItsKeyOnce(t *testing.T) {
 	for _, x := range []struct {
 		retry, ended bool
@@ -258,6 +260,26 @@ func (l withoutUsers) Attaching(ids []shard.LeaseID, keys []shard.LeasedKey, don
 }
 
 func (withoutUsers) NoLeaseEnded(_, _ shard.Revision) bool { return false }
+
+func (withoutUsers) OnlyWatched([]shard.LeaseID, shard.Revision) bool { return false }
+
+// listedLeases is withoutUsers after an earlier put has found the leases alive, and with lists of their keys.
+type listedLeases struct{ LeaseRights }
+
+func (listedLeases) OnlyWatched([]shard.LeaseID, shard.Revision) bool { return true }
+
+func TestPutThatWouldWaitOnlyForAListEndsIt(t *testing.T) {
+	for _, checksRights := range []bool{false, true} {
+		h := newPutLeasesTest(t)
+		h.store.cfg.LeaseRights = listedLeases{h.store.cfg.LeaseRights}
+		h.store.cfg.ChecksLeaseRights = func() bool { return checksRights }
+		c := writesWithLease()["c"]
+		c.Retry = true // which spares it the early check
+		if h.expect(c, nil); h.calls != 1 || (len(h.namedKeys) > 0) != checksRights {
+			t.Errorf("rights are checked: %v; %d questions name %q", checksRights, h.calls, h.namedKeys)
+		}
+	}
+}
 
 // The lessor looks for the keys of a small lease only under these names.
 func TestPutNamesTheKeyThatItStores(t *testing.T) {

@@ -7,14 +7,15 @@ package lessor
 // Invariant: while a lease has a list, it includes every key that has the lease, or that an answered put may attach.
 //
 //   - The list begins with the grant, for an ID that the lessor has chosen. No key names such an ID before.
-//   - No put skips the question (Client.KnownAlive), because a node does not remember a lease that has a list.
+//   - No put skips the question (Client.KnownAlive), because the answers about a lease with a list say so.
 //   - A question without keys ends the list, and so does one for an append.
 //   - The list is in no record, and ends with the term. A successor answers puts only until the mark "ending".
 //
 // A candidate may have lost the lease, or its put may be on its way. So it is read at the revision of the search, which
 // waits for that put. If a read fails, the search follows.
 //
-// Questions slow down a lease that many puts use, so its list ends early.
+// Questions slow down a lease that many puts use, so its list ends early. A node also ends it by a question without
+// keys, the first time that a put would wait only for the sake of the list (Client.OnlyWatched).
 
 import (
 	"bytes"

@@ -29,8 +29,13 @@ type Client struct {
 	mu      sync.Mutex
 	asking  bool
 	waiting []caller
-	// aliveAfter has, for leases that were found alive, a revision that was allocated before the question was sent.
-	aliveAfter map[shard.LeaseID]shard.Revision
+	alive   map[shard.LeaseID]foundAlive
+}
+
+// foundAlive is the last answer about a living lease.
+type foundAlive struct {
+	after   shard.Revision // was allocated before the question was sent
+	watched bool           // the lessor has to hear of further puts
 }
 
 // Revisions is what a node knows from the revision oracle. *revision.Client implements it.
@@ -59,7 +64,7 @@ func NewClient(kv KV) *Client { return &Client{kv: kv} }
 
 // NewRememberingClient returns a node's client.
 func NewRememberingClient(kv KV, revisions Revisions) *Client {
-	return &Client{kv: kv, revisions: revisions, aliveAfter: map[shard.LeaseID]shard.Revision{}}
+	return &Client{kv: kv, revisions: revisions, alive: map[shard.LeaseID]foundAlive{}}
 }
 
 // Questions returns how many questions the client has sent.
@@ -68,13 +73,25 @@ func (c *Client) Questions() uint64 { return c.questions.Load() }
 // KnownAlive reports, without a question, whether each of some leases was alive at or after the allocation of a revision.
 // It was if an earlier question found it alive, and no lease has ended from before that question until the allocation.
 func (c *Client) KnownAlive(ids []shard.LeaseID, allocated shard.Revision) bool {
+	alive, watched := c.recall(ids, allocated)
+	return alive && !watched
+}
+
+// OnlyWatched reports whether KnownAlive would hold, if the lessor did not have to hear of the puts of some lease.
+func (c *Client) OnlyWatched(ids []shard.LeaseID, allocated shard.Revision) bool {
+	alive, watched := c.recall(ids, allocated)
+	return alive && watched
+}
+
+func (c *Client) recall(ids []shard.LeaseID, allocated shard.Revision) (allAlive, anyWatched bool) {
 	oldest := shard.MaxRevision
 	c.mu.Lock()
 	for _, id := range ids {
-		oldest = min(oldest, c.aliveAfter[id])
+		found := c.alive[id]
+		oldest, anyWatched = min(oldest, found.after), anyWatched || found.watched
 	}
 	c.mu.Unlock()
-	return oldest != 0 && c.NoLeaseEnded(oldest, allocated)
+	return oldest != 0 && c.NoLeaseEnded(oldest, allocated), anyWatched
 }
 
 // NoLeaseEnded is that of Revisions. It is false for a client that remembers no answer.
@@ -87,14 +104,15 @@ func (c *Client) remember(ids []shard.LeaseID, listed listedLeases, after shard.
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, id := range ids {
-		if _, ok := listed[id]; ok {
-			delete(c.aliveAfter, id)
+		dead, isListed := listed[id]
+		if dead {
+			delete(c.alive, id)
 			continue
 		}
-		if len(c.aliveAfter) == rememberedMax {
-			clear(c.aliveAfter)
+		if len(c.alive) == rememberedMax {
+			clear(c.alive)
 		}
-		c.aliveAfter[id] = after
+		c.alive[id] = foundAlive{after, isListed}
 	}
 }
 
@@ -179,7 +197,7 @@ func (c *Client) AttachingAs(user string, keys []shard.LeasedKey, done func(allA
 	})
 }
 
-// listedLeases has the leases that a node must not remember. The value is true for those that are dead.
+// listedLeases has the leases whose next put has to ask again. The value is true for those that are dead.
 type listedLeases map[shard.LeaseID]bool
 
 func questionsByID(kind shard.Kind, ids []shard.LeaseID, user string) (questions []shard.Command) {

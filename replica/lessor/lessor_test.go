@@ -416,7 +416,30 @@ func TestKnownAlive(t *testing.T) {
 	for i := range many {
 		many[i] = shard.LeaseID(i + 1)
 	}
-	if c.remember(many, nil, r.newest); len(c.aliveAfter) > rememberedMax {
-		t.Errorf("%d leases are remembered", len(c.aliveAfter))
+	if c.remember(many, nil, r.newest); len(c.alive) > rememberedMax {
+		t.Errorf("%d leases are remembered", len(c.alive))
 	}
+}
+
+func TestQuestionWithoutKeysEndsTheQuestionsForAList(t *testing.T) {
+	w, r := newWorld(0), &fakeRevisions{newest: 10}
+	c := NewRememberingClient(w, r)
+	var ids []shard.LeaseID
+	grant := shard.Command{Kind: shard.KindGrant, Leases: &shard.LeaseRequest{TTL: time.Hour}}
+	err := w.Serve(w.number, grant, shard.Voucher{}, func(res shard.LeaseResult, _ error) { ids = append(ids, res.Leases[0].ID) })
+	if w.Advance(time.Second); err != nil || len(ids) != 1 {
+		t.Fatal(ids, err)
+	}
+	expect := func(when string, known, onlyWatched bool) {
+		t.Helper()
+		w.Advance(time.Second)
+		if c.KnownAlive(ids, r.newest) != known || c.OnlyWatched(ids, r.newest) != onlyWatched {
+			t.Errorf("%s: want known alive %v, and only watched %v", when, known, onlyWatched)
+		}
+	}
+	expect("before a question", false, false)
+	c.Attaching(ids, []shard.LeasedKey{{Lease: ids[0], Key: []byte("\x02a")}}, func([]shard.LeaseID, error) {})
+	expect("after a put has named its key", false, true)
+	c.Dead(ids, func([]shard.LeaseID, error) {})
+	expect("after a question without keys", true, false)
 }
