@@ -42,8 +42,8 @@ async function heartbeat() {
   if (!before || identity(before) !== identity(session)) showSession();
 }
 
-function identity({ auth_enabled, admitted, user, root, readable }) {
-  return JSON.stringify([auth_enabled, admitted, user, root, readable]);
+function identity({ auth_enabled, admitted, user, root, monitor, readable }) {
+  return JSON.stringify([auth_enabled, admitted, user, root, monitor, readable]);
 }
 
 // setCondition shows a condition. Its cause is an APIError or the node's answer.
@@ -108,7 +108,7 @@ function logIn() {
 function logOut() {
   setToken('');
   forgetAddress();
-  session = { ...session, admitted: false, user: '', root: false, readable: [] }; // as the node will answer, so the form stays
+  session = { ...session, admitted: false, user: '', root: false, monitor: false, readable: [] }; // as the node will answer, so the form stays
   showSession();
   heartbeat();
 }
