@@ -271,6 +271,7 @@ func (o *owner) release(shutdown context.Context, flushErr error) {
 func (o *owner) describe() *pb.Backup {
 	b := o.report.describe(o.retry.trouble())
 	b.Owner, b.Location = o.Owner, o.locationText()
+	b.Unencrypted = o.Key == nil
 	b.Trouble = cmp.Or(b.Trouble, o.clock.trouble())
 	return b
 }

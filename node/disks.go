@@ -71,6 +71,7 @@ type diskFigures struct {
 	usable              uint64 // the store and what it may still take
 	copies              int    // that were set aside
 	copyBytes           uint64
+	unprotectedFiles    []string
 }
 
 type peerDisk struct {
@@ -157,6 +158,9 @@ func (d *disks) figures() *diskFigures {
 		f.usable = etcdmember.UnlimitedBytes
 	}
 	f.copies, f.copyBytes = e.SetAsideCopies()
+	if e.KeyFingerprint() != "" {
+		f.unprotectedFiles = d.node.cfg.UnprotectedFiles()
+	}
 	d.lastFigures.Store(f)
 	return f
 }

@@ -127,6 +127,8 @@ type Config struct {
 	ExpiringCertificates func() []*pb.ExpiringCertificate
 	// ExpiringClients is the same for the certificates of connected clients.
 	ExpiringClients func() []*pb.ExpiringClient
+	// UnprotectedFiles returns the paths of kept data that the key of an encrypted store does not protect.
+	UnprotectedFiles func() []string
 }
 
 // RaftConfig is the part of raftgroup.Config that a node passes on.

@@ -259,6 +259,7 @@ func (n *Node) addMetrics(info *pb.NodeInfo, engine *diskFigures) {
 	if n.gate().IsActive(clusterversion.V16) {
 		info.ExpiringClients = n.cfg.ExpiringClients()
 	}
+	info.StoreKey, info.UnprotectedFiles = n.cfg.Engine.KeyFingerprint(), engine.unprotectedFiles
 	info.Counters["process_cpu_seconds_total"] = n.cfg.ProcessorTime().Used
 }
 

@@ -63,6 +63,7 @@ func TestSlowStartDoesNotPassForCaughtUp(t *testing.T) {
 		Gauges: func() []Gauge { return nil }, SettingChanged: func(string, string) {}, Stop: func(error) {},
 		ContinueRestore: func() {}, ContinueStandby: func() {}, LogLevel: new(loglevel.Override),
 		ExpiringClients:      func() []*pb.ExpiringClient { return nil },
+		UnprotectedFiles:     func() []string { return nil },
 		ExpiringCertificates: func() []*pb.ExpiringCertificate { return nil }})
 	if err != nil {
 		t.Fatal(err)

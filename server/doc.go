@@ -57,6 +57,7 @@
 //	doctor              finds the problems of a cluster
 //	recovery            the safety rules of `kiloraft debug recover` and `debug restore`
 //	force               etcd's --force-new-cluster
+//	storekey            reads the keys of an encrypted store, and finds data that they do not protect
 //	tracing             sends spans to a collector of OpenTelemetry
 //	internal/listener   bounds the connections of a port
 //	internal/socket     reads and writes connections without waking another thread

@@ -125,7 +125,7 @@ func TestForceBesideARunningCluster(t *testing.T) {
 	} {
 		copyStore(change)
 		copied.expectForceRefused(refusal)
-		err := force.Preview(copied.cfg.Store, copied.cfg.Member, func(s *force.Survivor) {
+		err := force.Preview(copied.cfg.Store, nil, copied.cfg.Member, func(s *force.Survivor) {
 			if s.Refusal() == nil || len(s.Addresses) != 2 || s.Identity.Incarnation != 1 {
 				t.Errorf("after %q the store has %v and %v", refusal, s.Identity, s.Addresses)
 			}

@@ -16,6 +16,7 @@ import (
 	"github.com/kiloraft/kiloraft/network/dialer"
 	"github.com/kiloraft/kiloraft/server/force"
 	"github.com/kiloraft/kiloraft/server/internal/rejoin"
+	"github.com/kiloraft/kiloraft/server/storekey"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
@@ -39,14 +40,19 @@ func (s *server) openStore(ctx context.Context) error {
 	if err := s.convertStore(ctx); err != nil {
 		return err
 	}
+	storekey.Log(s.log, s.cfg.StoreKeys)
 	s.env = prod.New()
 	engine, err := storage.Open(storage.Config{
 		Dir: s.cfg.Store, MemoryBytes: s.cfg.MemoryBytes, TablesOpenMax: s.tablesOpenMax, Env: s.env, Logger: s.log,
 		FS: s.cfg.disk, Fatal: s.storeFailed, Stopping: ctx.Done(), LiveCopies: s.cfg.hasDataDir(),
-		ReplaceAdvice: s.cfg.replaceAdvice(),
+		ReplaceAdvice: s.cfg.replaceAdvice(), Keys: s.cfg.StoreKeys,
 		// An empty store may yet join any cluster, with any binary. A raised one would finalize an older cluster.
 		InitialVersion: clusterversion.V1,
 	})
+	if errors.Is(err, context.Canceled) {
+		s.log.Info("stopped while changing the store's key; the next start continues, and needs the same keys")
+		return ctx.Err()
+	}
 	if !s.cfg.hasDataDir() || s.cfg.EtcdFiles != nil { // otherwise giveUpStore has the advice
 		err = withReplaceAdvice(err, s.cfg.replaceAdvice())
 	}

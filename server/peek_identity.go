@@ -9,13 +9,14 @@ import (
 	"strings"
 
 	"github.com/kiloraft/kiloraft/storage"
+	"github.com/kiloraft/kiloraft/storage/encryption"
 )
 
 // PeekIdentity returns the cluster and node of a store that AcceptLoss would open, and changes none of its files.
 //
 // The identity is a key in the store, and a damaged store opens only once its logs are cut. So it opens a temporary
 // copy, which has the logs and only symbolic links to the tables.
-func PeekIdentity(dir string) (id storage.Identity, err error) {
+func PeekIdentity(dir string, keys ...*encryption.Key) (id storage.Identity, err error) {
 	temporary, err := os.MkdirTemp("", "kiloraft-identity-")
 	if err != nil {
 		return id, err
@@ -24,7 +25,7 @@ func PeekIdentity(dir string) (id storage.Identity, err error) {
 	if err := mirrorStore(dir, temporary); err != nil {
 		return id, fmt.Errorf("store %s: %w", dir, err)
 	}
-	o, err := openOffline(storage.Config{Dir: temporary, AcceptLoss: true})
+	o, err := openOffline(storage.Config{Dir: temporary, AcceptLoss: true, Keys: keys})
 	if err != nil {
 		return id, errors.New(strings.ReplaceAll(err.Error(), temporary, dir))
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
+	"github.com/kiloraft/kiloraft/storage/encryption"
 )
 
 // Offline is the open store of a stopped node. The caller closes it.
@@ -23,8 +24,10 @@ type Offline struct {
 }
 
 // OpenOffline opens the store of a stopped node. It creates nothing. A folder without a store
-// and a store that another process has open are errors.
-func OpenOffline(dir string) (*Offline, error) { return openOffline(storage.Config{Dir: dir}) }
+// and a store that another process has open are errors. An encrypted store needs its key among keys, and keeps it.
+func OpenOffline(dir string, keys ...*encryption.Key) (*Offline, error) {
+	return openOffline(storage.Config{Dir: dir, Keys: keys})
+}
 
 func openOffline(cfg storage.Config) (*Offline, error) {
 	dir := cfg.Dir
@@ -37,6 +40,7 @@ func openOffline(cfg storage.Config) (*Offline, error) {
 	}
 	o := &Offline{dir: dir, env: prod.New()}
 	cfg.Env, cfg.Logger = o.env, slog.New(slog.DiscardHandler)
+	cfg.KeepKey = true
 	cfg.Fatal = func(err error) {
 		fmt.Fprintf(os.Stderr, "kiloraft: store %s: %v; the process ends\n", dir, err)
 		os.Exit(1)
@@ -94,8 +98,10 @@ func (o *Offline) SetAside() (dir string, err error) { return o.engine.SetAside(
 
 // AcceptLoss lets a node start again on the store in dir, which is refused because it has lost writes. damage
 // says which logs were cut off for that, if any.
-func AcceptLoss(ctx context.Context, dir string) (id storage.Identity, damage string, err error) {
-	o, err := openOffline(storage.Config{Dir: dir, AcceptLoss: true})
+func AcceptLoss(
+	ctx context.Context, dir string, keys ...*encryption.Key,
+) (id storage.Identity, damage string, err error) {
+	o, err := openOffline(storage.Config{Dir: dir, AcceptLoss: true, Keys: keys})
 	if err != nil {
 		return id, "", err
 	}

@@ -224,6 +224,7 @@ func (s *server) startNode(ctx context.Context) error {
 		Join: s.cfg.Join, UnixNow: unixNow, RowCacheBytes: budget.RowCache, WriteBytesMax: budget.Writes, RaftQueueBytesMax: budget.RaftQueue,
 		SettingChanged: s.journal.SettingChanged, LogLevel: s.logLevel, ExpiringCertificates: s.expiringCertificates,
 		Counts: replica.CountConfig{Bytes: budget.CountIndex}, Sweeps: replica.SweepConfig{StepsMax: sweepStepsMax(), RestFactor: sweepRestFactor},
+		UnprotectedFiles:  s.unprotectedFiles,
 		SubscriptionBytes: budget.Subscriptions, ExpiringClients: s.expiringClients,
 	})
 	if errors.Is(err, raftgroup.ErrRaftPanicked) || errors.Is(err, shard.ErrMalformed) {

@@ -9,12 +9,13 @@ import (
 	"github.com/kiloraft/kiloraft/replica/lessor"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
+	"github.com/kiloraft/kiloraft/storage/encryption"
 )
 
 // OpenSetAside opens the copy of a store that a node has set aside when a recovery or a quarantine removed its
 // replicas, and applies what their logs hold. The caller closes it. Anything else is an error.
-func OpenSetAside(dir string) (*Offline, error) {
-	o, err := openOffline(storage.Config{Dir: dir, SetAside: true})
+func OpenSetAside(dir string, keys ...*encryption.Key) (*Offline, error) {
+	o, err := openOffline(storage.Config{Dir: dir, SetAside: true, Keys: keys})
 	if err != nil {
 		return nil, err
 	}

@@ -88,6 +88,15 @@ func inspectKeys(cfg Config) (s keyState, err error) {
 	return s, nil
 }
 
+// CheckKeys returns the error that wraps ErrKey if Open would refuse the keys for the store in dir, and otherwise nil.
+// The store may be missing or in use.
+func CheckKeys(dir string, keys encryption.Keys) error {
+	if _, err := inspectKeys(Config{Dir: dir, FS: vfs.Default, Keys: keys}); errors.Is(err, ErrKey) {
+		return fmt.Errorf("store %s: %w", dir, err)
+	}
+	return nil
+}
+
 func missingKeyAdvice(keys encryption.Keys, fingerprint string) string {
 	if len(keys) == 0 {
 		return "set --store-key-file to a file that has the key with the fingerprint " + fingerprint

@@ -1947,7 +1947,9 @@ type NodeInfo struct {
 	SlowPeers            []*SlowPeer            `protobuf:"bytes,62,rep,name=slow_peers,json=slowPeers,proto3" json:"slow_peers,omitempty"`
 	Name                 string                 `protobuf:"bytes,63,opt,name=name,proto3" json:"name,omitempty"` // the --name of a member of `kiloraft etcd`; not in the reports that nodes send each other
 	ExpiringCertificates []*ExpiringCertificate `protobuf:"bytes,64,rep,name=expiring_certificates,json=expiringCertificates,proto3" json:"expiring_certificates,omitempty"`
-	ExpiringClients      []*ExpiringClient      `protobuf:"bytes,70,rep,name=expiring_clients,json=expiringClients,proto3" json:"expiring_clients,omitempty"` // the most urgent ones of each port
+	ExpiringClients      []*ExpiringClient      `protobuf:"bytes,70,rep,name=expiring_clients,json=expiringClients,proto3" json:"expiring_clients,omitempty"`    // the most urgent ones of each port
+	StoreKey             string                 `protobuf:"bytes,90,opt,name=store_key,json=storeKey,proto3" json:"store_key,omitempty"`                         // the fingerprint of the key that encrypts its store; empty: the store is plain
+	UnprotectedFiles     []string               `protobuf:"bytes,91,rep,name=unprotected_files,json=unprotectedFiles,proto3" json:"unprotected_files,omitempty"` // paths of earlier data that it has kept, and that are not under this key
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -2216,6 +2218,20 @@ func (x *NodeInfo) GetExpiringCertificates() []*ExpiringCertificate {
 func (x *NodeInfo) GetExpiringClients() []*ExpiringClient {
 	if x != nil {
 		return x.ExpiringClients
+	}
+	return nil
+}
+
+func (x *NodeInfo) GetStoreKey() string {
+	if x != nil {
+		return x.StoreKey
+	}
+	return ""
+}
+
+func (x *NodeInfo) GetUnprotectedFiles() []string {
+	if x != nil {
+		return x.UnprotectedFiles
 	}
 	return nil
 }
@@ -12090,6 +12106,7 @@ type Backup struct {
 	Trouble             string                 `protobuf:"bytes,7,opt,name=trouble,proto3" json:"trouble,omitempty"`                                                       // why the backup does not advance, or why its last chain broke; empty: nothing
 	Copy                *FullCopy              `protobuf:"bytes,8,opt,name=copy,proto3" json:"copy,omitempty"`                                                             // absent: no full backup is being copied
 	TroubleIsBreak      bool                   `protobuf:"varint,11,opt,name=trouble_is_break,json=troubleIsBreak,proto3" json:"trouble_is_break,omitempty"`               // trouble says why a chain broke, so the next owner keeps it
+	Unencrypted         bool                   `protobuf:"varint,13,opt,name=unencrypted,proto3" json:"unencrypted,omitempty"`                                             // the process has no key; false if the cluster or the process is below version 16
 	// Set by the node that writes the record, by its clock:
 	BeganUnixNanos    int64 `protobuf:"varint,9,opt,name=began_unix_nanos,json=beganUnixNanos,proto3" json:"began_unix_nanos,omitempty"`
 	UpdatedUnixNanos  int64 `protobuf:"varint,10,opt,name=updated_unix_nanos,json=updatedUnixNanos,proto3" json:"updated_unix_nanos,omitempty"`
@@ -12187,6 +12204,13 @@ func (x *Backup) GetCopy() *FullCopy {
 func (x *Backup) GetTroubleIsBreak() bool {
 	if x != nil {
 		return x.TroubleIsBreak
+	}
+	return false
+}
+
+func (x *Backup) GetUnencrypted() bool {
+	if x != nil {
+		return x.Unencrypted
 	}
 	return false
 }
@@ -13829,7 +13853,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x17AdvanceRevisionResponse\"\x12\n" +
 	"\x10ListNodesRequest\"@\n" +
 	"\x11ListNodesResponse\x12+\n" +
-	"\x05nodes\x18\x01 \x03(\v2\x15.kiloraft.v1.NodeInfoR\x05nodes\"\x95\f\n" +
+	"\x05nodes\x18\x01 \x03(\v2\x15.kiloraft.v1.NodeInfoR\x05nodes\"\xdf\f\n" +
 	"\bNodeInfo\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12!\n" +
@@ -13870,7 +13894,9 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"slow_peers\x18> \x03(\v2\x15.kiloraft.v1.SlowPeerR\tslowPeers\x12\x12\n" +
 	"\x04name\x18? \x01(\tR\x04name\x12U\n" +
 	"\x15expiring_certificates\x18@ \x03(\v2 .kiloraft.v1.ExpiringCertificateR\x14expiringCertificates\x12F\n" +
-	"\x10expiring_clients\x18F \x03(\v2\x1b.kiloraft.v1.ExpiringClientR\x0fexpiringClients\x1a;\n" +
+	"\x10expiring_clients\x18F \x03(\v2\x1b.kiloraft.v1.ExpiringClientR\x0fexpiringClients\x12\x1b\n" +
+	"\tstore_key\x18Z \x01(\tR\bstoreKey\x12+\n" +
+	"\x11unprotected_files\x18[ \x03(\tR\x10unprotectedFiles\x1a;\n" +
 	"\rCountersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\x1a9\n" +
@@ -14726,7 +14752,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\n" +
 	"restore_id\x18\x01 \x01(\x06R\trestoreId\x121\n" +
 	"\x06leases\x18\x02 \x03(\v2\x19.kiloraft.v1.GrantedLeaseR\x06leases\"\x16\n" +
-	"\x14ImportLeasesResponse\"\xc8\x03\n" +
+	"\x14ImportLeasesResponse\"\xea\x03\n" +
 	"\x06Backup\x12\x14\n" +
 	"\x05owner\x18\x01 \x01(\tR\x05owner\x12\x1a\n" +
 	"\blocation\x18\x02 \x01(\tR\blocation\x12\x14\n" +
@@ -14736,7 +14762,8 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x15restorable_unix_nanos\x18\x06 \x01(\x03R\x13restorableUnixNanos\x12\x18\n" +
 	"\atrouble\x18\a \x01(\tR\atrouble\x12)\n" +
 	"\x04copy\x18\b \x01(\v2\x15.kiloraft.v1.FullCopyR\x04copy\x12(\n" +
-	"\x10trouble_is_break\x18\v \x01(\bR\x0etroubleIsBreak\x12(\n" +
+	"\x10trouble_is_break\x18\v \x01(\bR\x0etroubleIsBreak\x12 \n" +
+	"\vunencrypted\x18\r \x01(\bR\vunencrypted\x12(\n" +
 	"\x10began_unix_nanos\x18\t \x01(\x03R\x0ebeganUnixNanos\x12,\n" +
 	"\x12updated_unix_nanos\x18\n" +
 	" \x01(\x03R\x10updatedUnixNanos\x12.\n" +

@@ -12,7 +12,7 @@
 # To stop backing up, delete the Deployment before you run `kiloraft backup stop`. Otherwise, a restarted pod starts
 # the backup again.
 #
-# Generated from the chart by `make manifests`. Checksum: 3d604c509d44
+# Generated from the chart by `make manifests`. Checksum: 4023c0f7e38e
 apiVersion: apps/v1
 kind: Deployment
 metadata:

@@ -16,7 +16,7 @@
 #
 # If your Prometheus selects monitors and rules by label (kube-prometheus-stack uses "release"), add that label to both.
 #
-# Generated from the chart by `make manifests`. Checksum: 8076c3e99a14
+# Generated from the chart by `make manifests`. Checksum: fdc950d1dc9f
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:

@@ -10,7 +10,7 @@
 #
 # Then start the clients, and apply kubernetes-backup.yaml again.
 #
-# Generated from the chart by `make manifests`. Checksum: 229d41aad6b7
+# Generated from the chart by `make manifests`. Checksum: bfca5c2b8344
 apiVersion: batch/v1
 kind: Job
 metadata:

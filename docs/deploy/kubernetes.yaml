@@ -18,7 +18,7 @@
 # cluster. Each pod needs a separate Kubernetes node. Before you decrease replicas, decommission the affected nodes
 # (kiloraft node decommission). Afterward, delete their volume claims, because a decommissioned store cannot rejoin.
 #
-# Generated from the chart by `make manifests`. Checksum: d9632ab8ff25
+# Generated from the chart by `make manifests`. Checksum: 772cf9ce27ce
 apiVersion: v1
 kind: Service
 metadata:

@@ -29,6 +29,10 @@ storage:
   size: 100Gi
   className: "" # If empty, the default storage class is used.
 
+# The name of a secret whose entry "keys" is the --store-key-file of all nodes. If empty, the stores are not encrypted.
+# Nodes read the file only at startup, so run `kubectl rollout restart statefulset NAME` after you change the secret.
+storeKeySecret: ""
+
 separateMachines: true # Set to false to let pods share a Kubernetes node, for example in kind or minikube.
 zones:
   required: false # If true, a pod stays pending unless the pods can be spread evenly across at least three zones.

@@ -49,6 +49,7 @@ type BackupReport struct {
 	RestorableAt           int64 // nanoseconds since 1970 by the process's clock; 0: nothing is restorable
 	Trouble                string
 	TroubleIsBreak         bool // Trouble says why a chain broke
+	Unencrypted            bool // the process has no key; from cluster version 16 on
 
 	Copying                 bool // a full backup
 	CopiedBytes, TotalBytes uint64
@@ -81,7 +82,11 @@ func (c *Catalog) UpdateBackup(expected BackupVersion, report BackupReport, now 
 		}
 		return appendBackupRecord(nil, BackupRecord{Version: next, Backup: succeedBackup(old.Backup, report, now.UnixNano())}), nil
 	}, func(record BackupRecord, err error) {
-		done(record, record.Version.Counter == next.Counter && record.Backup != nil && record.Backup.BackupReport == report, err)
+		same := report
+		if record.Backup != nil { // the node of an earlier call may have left it out
+			same.Unencrypted = record.Backup.Unencrypted
+		}
+		done(record, record.Version.Counter == next.Counter && record.Backup != nil && record.Backup.BackupReport == same, err)
 	})
 }
 
@@ -115,7 +120,8 @@ const (
 	backupStopped = iota
 	backupFollowing
 	backupCopying
-	backupBroken = 4 // is added to one of the two before: TroubleIsBreak
+	backupBroken      = 4 // is added to one of the two before: TroubleIsBreak
+	backupUnencrypted = 8 // likewise: Unencrypted
 )
 
 func appendBackupRecord(b []byte, record BackupRecord) []byte {
@@ -124,14 +130,17 @@ func appendBackupRecord(b []byte, record BackupRecord) []byte {
 	if x == nil {
 		return append(b, backupStopped)
 	}
-	var broken byte
+	var flags byte
 	if x.TroubleIsBreak {
-		broken = backupBroken
+		flags |= backupBroken
+	}
+	if x.Unencrypted {
+		flags |= backupUnencrypted
 	}
 	if x.Copying {
-		b = codec.AppendUvarints(append(b, backupCopying+broken), x.CopiedBytes, x.TotalBytes)
+		b = codec.AppendUvarints(append(b, backupCopying+flags), x.CopiedBytes, x.TotalBytes)
 	} else {
-		b = append(b, backupFollowing+broken)
+		b = append(b, backupFollowing+flags)
 	}
 	b = appendTexts(b, x.Owner, x.Location, x.Chain, x.Trouble)
 	return appendTimes(codec.AppendUvarints(b, uint64(x.Position), uint64(x.Restorable)), x.RestorableAt, x.Began, x.Updated, x.Advanced)
@@ -145,10 +154,11 @@ func decodeBackupRecord(value []byte) (BackupRecord, error) {
 	r := codec.NewReader(value)
 	r.Format(backupFormat)
 	record := BackupRecord{Version: BackupVersion{Counter: r.Uvarint(), Nonce: r.Uint64()}}
-	switch state := r.Byte(); state {
-	case backupStopped:
-	case backupFollowing, backupCopying, backupFollowing + backupBroken, backupCopying + backupBroken:
-		x := &Backup{}
+	state := r.Byte()
+	switch phase := state &^ (backupBroken | backupUnencrypted); {
+	case state == backupStopped: // nothing follows
+	case phase == backupFollowing || phase == backupCopying:
+		x := &Backup{Unencrypted: state&backupUnencrypted != 0}
 		x.TroubleIsBreak, x.Copying = state&backupBroken != 0, state&backupCopying != 0
 		if x.Copying {
 			x.CopiedBytes, x.TotalBytes = r.Uvarint(), r.Uvarint()

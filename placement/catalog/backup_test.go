@@ -151,6 +151,17 @@ func TestFormatOfBrokenBackup(t *testing.T) {
 	s.Check()
 }
 
+func TestFormatOfUnencryptedBackup(t *testing.T) {
+	s := goldentest.NewSamples(t, "v16_record_of_unencrypted_backup", *update)
+	for i, name := range []string{"following", "copying after a break"} {
+		want := BackupRecord{Backup: &Backup{Unencrypted: true, Copying: i == 1, TroubleIsBreak: i == 1}}
+		if got, err := decodeBackupRecord(s.Bytes(name, appendBackupRecord(nil, want))); err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("decoded %+v, %v; want %+v", got, err, want)
+		}
+	}
+	s.Check()
+}
+
 func TestAcceptedBackupRecords(t *testing.T) {
 	l := goldentest.NewList(t, "records_of_backup_and_restore", *update)
 	backup, restore, prefixes := appendBackupRecord(nil, sampleBackup), AppendRestoreRecord(nil, &sampleRestore), appendPrefixRestores(nil, samplePrefixRestores)

@@ -310,6 +310,15 @@ func TestChecks(t *testing.T) {
 		{"replicas that a recovery has removed", func(f *clusterState) {
 			node(f, 2).Gauges["set_aside_copies"], node(f, 2).Gauges["set_aside_bytes"] = 1, 3<<30
 		}, []string{"warning node 2|up to 3.0 GiB|debug restore"}},
+		{"encrypted stores", encryptStores(1, 2, 3), nil},
+		{"plain stores among encrypted ones", encryptStores(2), []string{"warning cluster|not on nodes 1|--store-key-file"}},
+		{"etcd's files beside an encrypted store", func(f *clusterState) {
+			encryptStores(1, 2, 3)(f)
+			node(f, 2).UnprotectedFiles = []string{"d/member/snap/db.etcd*"}
+		}, []string{"warning node 2|d/member/snap/db.etcd*|delete"}},
+		{"a plain backup of plain stores", backUpWithoutAKey, nil},
+		{"a plain backup of encrypted stores", func(f *clusterState) { encryptStores(1, 2, 3)(f); backUpWithoutAKey(f) },
+			[]string{"note backup|has no key|--key-file"}},
 		{"refusals that recur", func(f *clusterState) {
 			node(f, 2).RecurringRefusals = []*pb.RecurringRefusal{
 				{Kind: uint32(refusals.AnswerTooLarge), Count: 7, Seconds: 70, Method: "/etcdserverpb.KV/Range"}, {Kind: 99, Count: 5},
@@ -465,4 +474,16 @@ func TestChecks(t *testing.T) {
 			t.Errorf("%s: %d problems", c.name, CountProblems(found))
 		}
 	}
+}
+
+func encryptStores(ids ...uint64) func(*clusterState) {
+	return func(f *clusterState) {
+		for _, id := range ids {
+			findNode(f.now, id).StoreKey = "3b14e15987eb1713"
+		}
+	}
+}
+
+func backUpWithoutAKey(f *clusterState) {
+	f.now.Backup = &pb.BackupStatus{Backup: &pb.Backup{Owner: "h:1", RestorableUnixNanos: 1, Unencrypted: true}}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/node"
 	"github.com/kiloraft/kiloraft/server"
+	"github.com/kiloraft/kiloraft/server/storekey"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
@@ -24,6 +25,8 @@ type Config struct {
 	Logger      *slog.Logger // nil: no log
 	// ElectionTimeout is --election-timeout: at most 50 s; 0: 1 s. It matters once other nodes have joined this one.
 	ElectionTimeout time.Duration
+	// StoreKeyFile is --store-key-file: the path of a file whose first key encrypts Dir; "": Dir is not encrypted.
+	StoreKeyFile string
 }
 
 // Node is a running store. It is safe for concurrent use.
@@ -44,6 +47,10 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	if cfg.MemoryBytes != 0 && cfg.MemoryBytes < memoryBytesMin {
 		return nil, fmt.Errorf("embedded: Config.MemoryBytes is %d, and must be 0 or at least 16 MiB", cfg.MemoryBytes)
 	}
+	keys, err := storekey.Read(ctx, cfg.StoreKeyFile, cfg.Dir)
+	if err != nil {
+		return nil, fmt.Errorf("embedded: %w (Config.StoreKeyFile is --store-key-file)", err)
+	}
 	log := cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	running, stop := context.WithCancel(context.Background())
 	ended, end := context.WithCancelCause(context.Background())
@@ -51,7 +58,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	go func() {
 		err := server.Run(running, server.Config{
 			Store: cfg.Dir, Listen: cmp.Or(cfg.Listen, "127.0.0.1:0"), Insecure: true, Logger: log,
-			MemoryBytes: cmp.Or(cfg.MemoryBytes, defaultMemoryBytes),
+			MemoryBytes: cmp.Or(cfg.MemoryBytes, defaultMemoryBytes), StoreKeys: keys,
 			// The node is the whole cluster, so an empty store cannot found a second one.
 			InitialShards: 1,
 			Bound:         func(address string) { n.address = address }, Ready: func(storage.Identity) { close(ready) },
@@ -62,6 +69,9 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	if err := n.connect(ctx, ready, log); err != nil {
 		err = cmp.Or(n.Err(), err)
 		_ = n.Close() // it has the same error, or one of the stop
+		if errors.Is(err, storage.ErrKey) {
+			err = fmt.Errorf("%w (Config.StoreKeyFile is --store-key-file)", err)
+		}
 		return nil, fmt.Errorf("embedded: %w", err)
 	}
 	return n, nil

@@ -12,11 +12,12 @@ import (
 	"github.com/kiloraft/kiloraft/etcd/member"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/storage"
+	"github.com/kiloraft/kiloraft/storage/encryption"
 )
 
 // Preview calls look with what Inspect finds in a store, which may be in use or missing. Opening a store writes to it,
 // so Preview opens a temporary copy.
-func Preview(store string, flags *member.Config, look func(*Survivor)) error {
+func Preview(store string, keys encryption.Keys, flags *member.Config, look func(*Survivor)) error {
 	dir, err := os.MkdirTemp("", "kiloraft-check-")
 	if err != nil {
 		return err
@@ -27,7 +28,8 @@ func Preview(store string, flags *member.Config, look func(*Survivor)) error {
 	}
 	environment := prod.New()
 	defer environment.Close()
-	e, err := storage.Open(storage.Config{Dir: dir, Logger: slog.New(slog.DiscardHandler), Fatal: func(error) {}})
+	e, err := storage.Open(storage.Config{Dir: dir, Keys: keys, KeepKey: true, Logger: slog.New(slog.DiscardHandler),
+		Fatal: func(error) {}})
 	if err != nil {
 		return err
 	}

@@ -167,10 +167,14 @@ func TestFullDiskAtEachOperation(t *testing.T) {
 				return nil
 			}), key), func() {})
 			var f vfs.File
+			var err error
 			if reuse {
-				f = must(fs.ReuseForWrite("1.log", "2.log", vfs.WriteCategoryUnspecified))
+				f, err = fs.ReuseForWrite("1.log", "2.log", vfs.WriteCategoryUnspecified)
 			} else {
-				f = create(fs, "2.log")
+				f, err = fs.Create("2.log", vfs.WriteCategoryUnspecified)
+			}
+			if err != nil {
+				t.Fatalf("reuse=%v, operation %d: %v", reuse, full, err)
 			}
 			_, writeErr := f.Write(bytes.Clone(secret))
 			if got, err := read(Wrap(base, key), "2.log"); errors.Join(writeErr, err) != nil || !bytes.Equal(got, secret) {

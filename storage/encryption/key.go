@@ -113,7 +113,7 @@ func ParseKeys(content []byte) (keys Keys, _ error) {
 		}
 	}
 	if len(keys) == 0 {
-		return nil, errors.New("it has no key")
+		return nil, errors.New("it has no key; for a new store, create one with `openssl rand -hex 32`")
 	}
 	return keys, nil
 }

@@ -257,7 +257,8 @@ func (n *Node) serve(id storage.Identity) {
 		// A simulated process has no metrics, history, log level or certificates.
 		Gauges: func() []node.Gauge { return nil }, Probes: unobserved{}, SettingChanged: func(string, string) {},
 		LogLevel: new(loglevel.Override), ExpiringCertificates: func() []*pb.ExpiringCertificate { return nil },
-		ExpiringClients: func() []*pb.ExpiringClient { return nil },
+		UnprotectedFiles: func() []string { return nil },
+		ExpiringClients:  func() []*pb.ExpiringClient { return nil },
 		WrapMachine: func(g *raftgroup.Group, m raftgroup.Machine) raftgroup.Machine {
 			if n.outdated { // it must reach nobody, so what it does by itself does not matter
 				return m

@@ -87,6 +87,9 @@ spec:
             {{- if eq .Values.logFormat "json" }}
             - --log-format=json
             {{- end }}
+            {{- if .Values.storeKeySecret }}
+            - --store-key-file=/store-key/keys
+            {{- end }}
             {{- range .Values.extraArgs }}
             - {{ include "kiloraft.arg" . }}
             {{- end }}
@@ -109,6 +112,9 @@ spec:
             - {name: data, mountPath: /data}
             - {name: certs, mountPath: /certs}
             - {name: tmp, mountPath: /tmp}
+            {{- if .Values.storeKeySecret }}
+            - {name: store-key, mountPath: /store-key}
+            {{- end }}
             {{- if $lookup }}
             - {name: zone, mountPath: /zone}
             {{- end }}
@@ -116,6 +122,13 @@ spec:
         {{- include "kiloraft.certs" (list . "node" "node") | nindent 8 }}
         - name: tmp
           emptyDir: {}
+        {{- with .Values.storeKeySecret }}
+        - name: store-key
+          secret:
+            secretName: {{ quote . }}
+            defaultMode: 0440
+            items: [{key: keys, path: keys}]
+        {{- end }}
         {{- if $lookup }}
         - name: zone
           emptyDir: {}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/shard"
@@ -26,8 +27,10 @@ func (s *Service) UpdateBackup(ctx context.Context, q *pb.UpdateBackupRequest) (
 		return nil, invalidf("backup", "is missing, or restorable up to a time before 1970")
 	}
 	expected := catalog.BackupVersion{Counter: q.Expected.GetCounter(), Nonce: q.Expected.GetNonce()}
+	report := toBackupReport(q.Backup)
+	report.Unencrypted = q.Backup.Unencrypted && s.cfg.Node.ClusterVersions().Active >= clusterversion.V16
 	return await.MetaWrite(ctx, func(done func(*pb.UpdateBackupResponse, error)) {
-		s.cfg.Catalog.UpdateBackup(expected, toBackupReport(q.Backup), time.Now(), func(record catalog.BackupRecord, updated bool, err error) {
+		s.cfg.Catalog.UpdateBackup(expected, report, time.Now(), func(record catalog.BackupRecord, updated bool, err error) {
 			done(&pb.UpdateBackupResponse{Updated: updated, Backup: fromBackup(record.Backup), Version: fromBackupVersion(record.Version)}, err)
 		})
 	})
@@ -94,6 +97,7 @@ func fromBackup(b *catalog.Backup) *pb.Backup {
 		Owner: b.Owner, Location: b.Location, Chain: b.Chain, Position: uint64(b.Position),
 		RestorableRevision: uint64(b.Restorable), RestorableUnixNanos: b.RestorableAt, Trouble: b.Trouble,
 		BeganUnixNanos: b.Began, UpdatedUnixNanos: b.Updated, AdvancedUnixNanos: b.Advanced, TroubleIsBreak: b.TroubleIsBreak,
+		Unencrypted: b.Unencrypted,
 	}
 	if b.Copying {
 		m.Copy = &pb.FullCopy{BytesDone: b.CopiedBytes, BytesTotal: b.TotalBytes}

@@ -45,6 +45,7 @@ func TestHelmValues(t *testing.T) {
 	}
 	s.expectFailure("helm template a.b docs/deploy", "another release name")
 	s.expect("helm template db docs/deploy", "--advertise=$(POD_NAME).db-kiloraft:7400")
+	s.expect(render+"--set storeKeySecret=my-keys", "--store-key-file=/store-key/keys", `secretName: "my-keys"`)
 	s.expect(render+"--set memory=256MiB", "--memory=256MiB", "limits: {memory: 768Mi}")
 	s.expect(render+"--set zones.required=true,replicas=4 --kube-version 1.35.0-eks-1", "DoNotSchedule\n")
 	s.expect("helm package docs/deploy && helm template db kiloraft-*.tgz --set monitoring.enabled=true",

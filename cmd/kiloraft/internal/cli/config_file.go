@@ -60,7 +60,7 @@ func (cc *Context) setFlagFromEntry(cmd *cobra.Command, e configEntry) error {
 		return fmt.Errorf("%q is not a flag; to change a cluster setting, run `kiloraft settings set`", e.flag)
 	case flag == nil || e.flag == configFlag || e.flag == "help":
 		return fmt.Errorf("%q is not a flag that this file can set", e.flag)
-	case flag.Changed || e.isNull:
+	case flag.Changed || (e.isNull && e.flag != StoreKeyFlag): // see ErrEmptyStoreKeyFile
 		return nil
 	}
 	if err := cmd.Flags().Set(e.flag, e.text); err != nil {

@@ -250,6 +250,16 @@ func TestStatusWaitsForNodesThatAreJoining(t *testing.T) {
 	}
 }
 
+func TestNodesAreListedWithTheKeysOfTheirStores(t *testing.T) {
+	s := clitest.HealthyStatus()
+	s.NodeInfos[0].StoreKey = "3b14e15987eb1713"
+	s.NodeInfos = append(s.NodeInfos, &kiloraftpb.NodeInfo{Id: 3, Live: true})
+	address := clitest.Serve(t, &clitest.Cluster{Nodes: s.NodeInfos})
+	c := clitest.Command{Env: map[string]string{"KILORAFT_ENDPOINTS": address}}
+	c.Run(t, "node", "list").Succeeds(t, "VERSION  STORE KEY\n", "0.1.0    3b14e15987eb1713\n", "  –\n", "  plain\n")
+	c.Run(t, "node", "show", "1", "-o", "json").HasJSON(t, `{"store_key": "3b14e15987eb1713"}`)
+}
+
 func TestNodesAreListedWithTheirLocalities(t *testing.T) {
 	s := clitest.HealthyStatus()
 	s.NodeInfos[1].Locality = "region=eu,zone=b"

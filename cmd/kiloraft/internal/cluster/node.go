@@ -40,13 +40,15 @@ type nodeRecord struct {
 	EtcdURLs []string `json:"etcd_urls"` // of its port for etcd's clients
 	Locality string   `json:"locality"`  // empty: none, or unknown
 	Name     string   `json:"name"`      // of a member of `kiloraft etcd`; else empty
+	StoreKey string   `json:"store_key"` // the fingerprint of its store's key; empty: not encrypted, or unknown
 }
 
 func newNodeRecord(n *kiloraftpb.NodeInfo) nodeRecord {
 	return nodeRecord{ID: n.GetId(), Address: n.GetAddress(), HTTPAddress: n.GetHttpAddress(), Live: n.GetLive(),
 		Shards: n.GetShards(), Leaders: n.GetLeaders(), Bytes: n.GetBytes(), LogBytes: n.GetLogBytes(), Incarnation: n.GetIncarnation(),
 		UptimeSeconds: n.GetUptimeSeconds(), Version: n.GetVersion(), State: n.GetState(), SilentSeconds: n.GetSilentSeconds(), Dead: n.GetDead(),
-		EtcdURLs: append([]string{}, n.GetEtcdUrls()...), Locality: n.GetLocality(), Name: n.GetName()}
+		EtcdURLs: append([]string{}, n.GetEtcdUrls()...), Locality: n.GetLocality(), Name: n.GetName(),
+		StoreKey: n.GetStoreKey()}
 }
 
 // stateText returns the node's state, and how long it has not answered if it does not.
@@ -79,6 +81,10 @@ func writeNodeTable(w io.Writer, nodes []nodeRecord) error {
 	if hasNames {
 		head = append(head, "NAME")
 	}
+	hasKeys := slices.ContainsFunc(nodes, func(n nodeRecord) bool { return n.StoreKey != "" })
+	if hasKeys {
+		head = append(head, "STORE KEY")
+	}
 	var rows [][]string
 	for _, n := range nodes {
 		row := []string{output.Decimal(n.ID), n.Address, output.YesNo(n.Live), n.stateText()}
@@ -93,6 +99,11 @@ func writeNodeTable(w io.Writer, nodes []nodeRecord) error {
 		}
 		if hasNames {
 			row = append(row, cmp.Or(describe.MemberName(n.Name), "–"))
+		}
+		if hasKeys && n.Live {
+			row = append(row, cmp.Or(n.StoreKey, "plain"))
+		} else if hasKeys {
+			row = append(row, "–")
 		}
 		rows = append(rows, row)
 	}

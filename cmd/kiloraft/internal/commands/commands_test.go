@@ -26,7 +26,7 @@ func TestWrongUsage(t *testing.T) {
 		{"kv list", "did you mean scan?"},
 		{"kv delete a", "did you mean del?"},
 		{"node describe 1", "did you mean show?"},
-		{"kv", "a subcommand is missing: put, get, del, edit, cas, add, scan, ls, history, del-range, export or import"},
+		{"kv", "a subcommand is missing: put, get, del, edit, cas, add, append, scan, ls, history, del-range, export or import"},
 		{"import etcd", "the source is missing"},
 		{"import etcd --snapshot f --endpoints a:1", "--into names Kiloraft"},
 		{"import etcd --snapshot f --min-revision 9000000000000000000", "--min-revision is 9000000000000000000, the limit is"},
@@ -260,6 +260,9 @@ func TestOnlyGlobalFlagsHaveEnvironmentVariables(t *testing.T) {
 				want = true
 			}
 			if cmd.Parent().Name() == "standby" && (strings.HasPrefix(f.Name, "from") || slices.Contains(supervised, f.Name)) {
+				want = true
+			}
+			if f.Name == cli.StoreKeyFlag { // a debug command only opens the store of --store with it
 				want = true
 			}
 			if got := f.Changed || err != nil; got != want {

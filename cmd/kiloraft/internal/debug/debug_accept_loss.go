@@ -1,7 +1,6 @@
 package debug
 
 import (
-	"context"
 	"errors"
 	"fmt"
 
@@ -37,15 +36,17 @@ func debugAcceptLossCommand(cc *cli.Context) *cobra.Command {
 		Example: `  kiloraft debug accept-loss --store ./n1
   kiloraft debug accept-loss --store ./n2 --yes`,
 		Args: cli.NoArguments,
-		RunE: func(cmd *cobra.Command, _ []string) error { return acceptLoss(cmd.Context(), cc, store, yes) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return acceptLoss(cc, cmd, store, yes) },
 	}
 	cli.IgnoreGlobalFlags(cmd, "timeout", "certs-dir", "user")
 	cmd.Flags().StringVar(&store, "store", "", "store `DIR` of the stopped node, or its --data-dir")
+	cc.AddStoreKeyFlag(cmd, storeKeyUsage)
 	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	return cmd
 }
 
-func acceptLoss(ctx context.Context, cc *cli.Context, store string, yes bool) error {
+func acceptLoss(cc *cli.Context, cmd *cobra.Command, store string, yes bool) error {
+	ctx := cmd.Context()
 	store, err := cc.StoppedStorePath(store)
 	if err != nil {
 		return err
@@ -53,8 +54,12 @@ func acceptLoss(ctx context.Context, cc *cli.Context, store string, yes bool) er
 	if store == "" {
 		return cli.Usagef("--store is missing: set it to the data directory of the stopped node")
 	}
+	keys, err := readStoreKeys(cc, cmd, store)
+	if err != nil {
+		return err
+	}
 	if cc.ExpectsCluster() {
-		id, err := server.PeekIdentity(store)
+		id, err := server.PeekIdentity(store, keys...)
 		if err != nil {
 			return fmt.Errorf("cannot check the store against --context: %w; to skip the check, omit --context and "+
 				"unset KILORAFT_CONTEXT", err)
@@ -67,7 +72,7 @@ func acceptLoss(ctx context.Context, cc *cli.Context, store string, yes bool) er
 	if !yes && !cc.Confirmed(ctx, "accept", "to continue") {
 		return errors.New("nothing was done: it was not confirmed")
 	}
-	id, damage, err := server.AcceptLoss(ctx, store)
+	id, damage, err := server.AcceptLoss(ctx, store, keys...)
 	if err != nil {
 		return err
 	}

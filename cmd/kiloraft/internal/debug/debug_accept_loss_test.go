@@ -17,7 +17,7 @@ func TestAcceptLossFindsTheStoreAsStartDoes(t *testing.T) {
 		t.Fatal(err)
 	}
 	cc := &cli.Context{Streams: output.Streams{Stderr: io.Discard}}
-	if err := acceptLoss(t.Context(), cc, "n1", true); err == nil || !strings.Contains(err.Error(), `"n1\r" has one`) {
+	if err := acceptLoss(cc, debugAcceptLossCommand(cc), "n1", true); err == nil || !strings.Contains(err.Error(), `"n1\r" has one`) {
 		t.Error(err)
 	}
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/kiloraft/kiloraft/server"
 	"github.com/kiloraft/kiloraft/server/recovery"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage/encryption"
 )
 
 // recoveryRecord is the recovery of a shard, as JSON.
@@ -89,6 +90,7 @@ func newRecoveryRecord(p recovery.Shard) recoveryRecord {
 
 type recoverFlags struct {
 	store                         string
+	keys                          encryption.Keys
 	lost                          []uint
 	shards                        []uint
 	join                          []string // more addresses at which nodes may run
@@ -134,6 +136,7 @@ func debugRecoverCommand(cc *cli.Context) *cobra.Command {
 	cli.IgnoreGlobalFlags(cmd, "timeout")
 	flags := cmd.Flags()
 	flags.StringVar(&f.store, "store", "", "store `DIR` of the stopped node, or its --data-dir")
+	cc.AddStoreKeyFlag(cmd, storeKeyUsage)
 	flags.UintSliceVar(&f.lost, "lost", nil,
 		"ID of a `NODE` that is permanently lost, along with its disk; can be repeated")
 	flags.UintSliceVar(&f.shards, "shard", nil,
@@ -164,7 +167,10 @@ func completeRecoverFlags(cc *cli.Context, cmd *cobra.Command, f *recoverFlags) 
 		}
 		f.join = append(f.join, endpoints...)
 	}
-	f.store, err = cc.StoppedStorePath(f.store)
+	if f.store, err = cc.StoppedStorePath(f.store); err != nil {
+		return err
+	}
+	f.keys, err = readStoreKeys(cc, cmd, f.store)
 	return err
 }
 
@@ -179,7 +185,7 @@ func recoverShards(ctx context.Context, cc *cli.Context, f *recoverFlags) (err e
 	case f.force && len(f.shards) == 0:
 		return cli.Usagef("--force needs --shard: pass each shard to recover even though it may still have quorum")
 	}
-	store, err := server.OpenOffline(f.store)
+	store, err := server.OpenOffline(f.store, f.keys...)
 	if err != nil {
 		return err
 	}

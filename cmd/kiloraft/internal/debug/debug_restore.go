@@ -21,6 +21,7 @@ import (
 	"github.com/kiloraft/kiloraft/server/recovery"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
+	"github.com/kiloraft/kiloraft/storage/encryption"
 )
 
 // restoreRecord is the JSON output of restore.
@@ -83,11 +84,16 @@ func debugRestoreCommand(cc *cli.Context) *cobra.Command {
 			if store == "" {
 				return cli.Usagef("--store is missing: set it to the set-aside/N directory in a node's store")
 			}
-			return restore(cmd.Context(), cc, store, keys, *dryRun, yes)
+			storeKeys, err := readStoreKeys(cc, cmd, store)
+			if err != nil {
+				return err
+			}
+			return restore(cmd.Context(), cc, store, storeKeys, keys, *dryRun, yes)
 		},
 	}
 	cmd.Flags().Var(cc.PathFlag(&store), "store",
 		"`DIR` to read keys from: the set-aside/N directory in a node's store, or a member's --data-dir")
+	cc.AddStoreKeyFlag(cmd, storeKeyUsage)
 	cmd.Flags().StringArrayVar(&keys, "key", nil,
 		"write back only this `KEY`, even if the cluster holds a different value at the same revision; can be repeated")
 	dryRun = cli.AddDryRunFlag(cmd)
@@ -95,7 +101,9 @@ func debugRestoreCommand(cc *cli.Context) *cobra.Command {
 	return cmd
 }
 
-func restore(ctx context.Context, cc *cli.Context, dir string, keys []string, dryRun, yes bool) (err error) {
+func restore(
+	ctx context.Context, cc *cli.Context, dir string, storeKeys encryption.Keys, keys []string, dryRun, yes bool,
+) (err error) {
 	only := make([][]byte, len(keys))
 	for i, text := range keys {
 		if only[i], err = cli.ParseKey(text); err != nil {
@@ -108,14 +116,14 @@ func restore(ctx context.Context, cc *cli.Context, dir string, keys []string, dr
 	}
 	if state, _ := datadir.Dir(dir).Inspect(); state == datadir.Kiloraft {
 		var temporary bool
-		if dir, temporary, err = findMembersCopy(ctx, cc, datadir.Dir(dir).Store()); err != nil {
+		if dir, temporary, err = findMembersCopy(ctx, cc, datadir.Dir(dir).Store(), storeKeys); err != nil {
 			return err
 		}
 		if temporary {
 			defer os.RemoveAll(dir)
 		}
 	}
-	copied, err := server.OpenSetAside(dir)
+	copied, err := server.OpenSetAside(dir, storeKeys...)
 	if err != nil {
 		return err
 	}
@@ -176,8 +184,10 @@ func confirmRestore(ctx context.Context, cc *cli.Context, found *restoreRecord) 
 }
 
 // findMembersCopy returns the folder of the copy that a member's store stands for.
-func findMembersCopy(ctx context.Context, cc *cli.Context, store string) (dir string, temporary bool, err error) {
-	if dir, err = copyLeftStore(ctx, cc, store); dir != "" || (err != nil && !errors.Is(err, storage.ErrLocked)) {
+func findMembersCopy(
+	ctx context.Context, cc *cli.Context, store string, keys encryption.Keys,
+) (dir string, temporary bool, err error) {
+	if dir, err = copyLeftStore(ctx, cc, store, keys); dir != "" || (err != nil && !errors.Is(err, storage.ErrLocked)) {
 		return dir, true, err
 	}
 	parent := filepath.Join(store, "set-aside")
@@ -192,8 +202,8 @@ func findMembersCopy(ctx context.Context, cc *cli.Context, store string) (dir st
 }
 
 // copyLeftStore sets a stopped store aside if the cluster's meta shard was recovered without it, or else returns "".
-func copyLeftStore(ctx context.Context, cc *cli.Context, store string) (dir string, err error) {
-	o, err := server.OpenOffline(store)
+func copyLeftStore(ctx context.Context, cc *cli.Context, store string, keys encryption.Keys) (dir string, err error) {
+	o, err := server.OpenOffline(store, keys...)
 	if err != nil {
 		return "", err
 	}

@@ -89,7 +89,8 @@ func (f *Flags) Check(ctx context.Context, w io.Writer) error {
 		r.add("data", "%s has no data; if etcd does, rerun with its flags, variables and working directory", n.dir)
 	}
 	if m := n.Config.Member; m != nil && m.Alone {
-		if err := force.Preview(n.dir.Store(), m, func(s *force.Survivor) { r.checkForce(n, s) }); err != nil {
+		look := func(s *force.Survivor) { r.checkForce(n, s) }
+		if err := force.Preview(n.dir.Store(), n.Config.StoreKeys, m, look); err != nil {
 			r.refuse(fmt.Errorf("cannot inspect a copy of the store: %w. If the member is running, "+
 				"stop it and retry", err))
 		}

@@ -131,7 +131,7 @@ func (f *fileReader) readKey(section, key string, value *yaml.Node) error {
 			break
 		}
 		text, err := textOf(d, value)
-		if err == nil && (text != "" || (value.Tag == "!!str" && !d.boolean)) {
+		if err == nil && (text != "" || d.name == cli.StoreKeyFlag || (value.Tag == "!!str" && !d.boolean)) {
 			f.ofSection[d.name] = section != "" && text != ""
 			err = f.set(d, text)
 		}

@@ -53,7 +53,7 @@ func Parse(args, environment []string) (*Flags, error) {
 		err = f.readVariables(variables)
 	}
 	err = cmp.Or(err, f.readSwitch("standby", variables, cli.EnvName("standby"), etcdStandbyVariable),
-		f.readSwitch("skip-v2-keys", variables, cli.EnvName("skip-v2-keys")))
+		f.readSwitch("skip-v2-keys", variables, cli.EnvName("skip-v2-keys")), f.checkStoreKeyFile(environment, variables))
 	if err != nil {
 		return nil, err
 	}

@@ -91,7 +91,7 @@ var table = []row{
 
 	{own, "check?",
 		"This flag performs a [dry run](#check). You can set it only on the command line."},
-	{own, "memory locality audit-log",
+	{own, "memory locality audit-log store-key-file",
 		"These flags work as in `kiloraft start`. Their environment variables use the `KILORAFT_` prefix. " +
 			"You can also set `ETCD_LOCALITY`."},
 	{own, "standby?",

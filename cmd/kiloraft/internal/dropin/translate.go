@@ -50,6 +50,9 @@ func (f *Flags) translate(ctx context.Context, n *Node, log *slog.Logger) (err e
 	if n.saved, err = n.dir.Intent(); err != nil {
 		return err
 	}
+	if err := f.readStoreKeys(ctx, n); err != nil {
+		return err
+	}
 	if err := f.standby(n); err != nil {
 		return err
 	}

@@ -30,7 +30,8 @@ func etcdCommand(cc *cli.Context, runServer func(context.Context, server.Config)
 			"etcd.\n\n" +
 			"Without flags, the command starts a single node on localhost:2379 and stores its data in " +
 			"./default.etcd. Tuning flags for etcd are logged and ignored, and flags that Kiloraft cannot support " +
-			"are rejected. The --memory, --locality and --audit-log flags work as they do for `kiloraft start`.\n\n" +
+			"are rejected. The --memory, --locality, --audit-log and --store-key-file flags work as they do for " +
+			"`kiloraft start`.\n\n" +
 			"To create a standby cluster, start all members with --standby and empty data directories (see " +
 			"`kiloraft standby`). The flag has no effect on an existing cluster.\n\n" +
 			"With --check, the command lists everything that would be rejected or ignored, and estimates the disk " +

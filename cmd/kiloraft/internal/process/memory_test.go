@@ -38,7 +38,7 @@ func TestMemoryFollowsTheContainer(t *testing.T) {
 		var log strings.Builder
 		var got server.Config
 		var goLimit int64
-		cc := cli.New(clitest.Build, nil, io.Discard, &log, func(name string) (string, bool) { return env[name], true })
+		cc := cli.New(clitest.Build, nil, io.Discard, &log, func(name string) (string, bool) { return env[name], env[name] != "" })
 		cc.MemoryLimit = func() int64 { return c.limit }
 		cc.SetGoLimit = func(bytes int64) int64 { goLimit = bytes; return 0 }
 		var collected func(heapUse)

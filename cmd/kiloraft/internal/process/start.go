@@ -12,6 +12,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/server"
+	"github.com/kiloraft/kiloraft/server/storekey"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
@@ -56,6 +57,13 @@ func startCommand(cc *cli.Context, runServer func(context.Context, server.Config
 			if c.Locality, err = parseLocality(cc.Logger(level), localities...); err != nil {
 				return cli.Usagef("--locality: %v", err)
 			}
+			keyFile, err := cc.StoreKeyFile(cmd)
+			if err != nil {
+				return err
+			}
+			if c.StoreKeys, err = storekey.Read(cmd.Context(), keyFile, c.Store); err != nil {
+				return err
+			}
 			c.HTTPOptional = !cmd.Flags().Changed("http") // another node on this machine may have the default
 			log, flush := cc.ServiceLogger(level)
 			defer flush()
@@ -77,6 +85,9 @@ func startCommand(cc *cli.Context, runServer func(context.Context, server.Config
 	cli.WarnOfContext(cmd, "a node finds its cluster through --store and --join")
 	f := cmd.Flags()
 	f.StringVar(&c.Store, "store", "", "store the node's data in `DIR`, which is created if it does not exist")
+	cc.AddStoreKeyFlag(cmd, "encrypt the store with the first key in `FILE`, which has one key per line (create one "+
+		"with: openssl rand -hex 32); if the store is unencrypted or has the key of a later line, it is rewritten "+
+		"before the node serves; a first line \"plain\" decrypts it")
 	f.Var(&memory, "memory",
 		"use up to `BYTES` for memtables and caches, such as 256MiB; under full load, the process uses about twice "+
 			"this amount, or more with large responses or many shards; in a container, the default is less than a "+
@@ -108,7 +119,7 @@ func startCommand(cc *cli.Context, runServer func(context.Context, server.Config
 	f.Var(cc.PathFlag(&c.AuditLog), "audit-log",
 		"append an audit log to `FILE`, recording who changed users, roles, settings or the cluster, and who was "+
 			"denied access")
-	cli.GroupFlags(cmd, "Store", "config", "store", "memory")
+	cli.GroupFlags(cmd, "Store", "config", "store", cli.StoreKeyFlag, "memory")
 	cli.GroupFlags(cmd, "Addresses", "listen", "advertise", "http")
 	cli.GroupFlags(cmd, "Cluster", "join", "init-alone", "standby", "locality", "election-timeout")
 	cli.GroupFlags(cmd, "Security and logs", "insecure", "log-level", "log-format", "audit-log")
