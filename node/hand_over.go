@@ -130,7 +130,7 @@ func (h *handOver) findTargets(done func(targets nodeRanks, late bool)) {
 		late = late || errors.Is(err, context.DeadlineExceeded)
 	}, func() {
 		own := &pb.NodeReportResponse{SlowPeers: h.prober.SlowPeers(), RoundTrips: h.prober.RoundTrips(),
-			Placement: describePlacement(h.driver.Summary())}
+			Placement: describePlacement(h.driver.Summary(), false)}
 		done(rankNodes(own, reports), late)
 	})
 }

@@ -128,6 +128,8 @@ func (n *Node) register() {
 			n.log.Info("registered with the cluster", "node", n.cfg.Identity.Node, "incarnation", n.cfg.Identity.Incarnation)
 			n.queue.Submit(func() { n.maintenance.registered = true })
 			n.queue.Submit(n.refreshAddresses)
+			n.addClusterEvent(catalog.ClusterEvent{Kind: catalog.EventStarted, Node: n.cfg.Identity.Node,
+				Incarnation: n.cfg.Identity.Incarnation})
 			n.policy.registered()
 			n.followEtcdURLs()
 		case errors.Is(err, catalog.ErrStoreInUse):

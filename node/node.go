@@ -35,6 +35,7 @@ import (
 	"github.com/kiloraft/kiloraft/router/ownwrites"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/policyseq"
+	"github.com/kiloraft/kiloraft/shard/shardevent"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
@@ -189,7 +190,8 @@ type Node struct {
 	router           *router.Router
 	routers          routerSet
 	directoryUpdater *driver.DirectoryUpdater
-	shardEvents      *driver.EventWriter
+	shardEvents      *driver.EventWriter[shardevent.Event]
+	clusterEvents    *driver.EventWriter[catalog.ClusterEvent]
 	oracle           *revision.Oracle
 	revisions        *revision.Client
 	cutoffs          *revision.CutoffKeeper
@@ -279,11 +281,11 @@ func New(cfg Config) (*Node, error) {
 	}
 	n.rates = newRates(n)
 	n.directoryUpdater = driver.NewDirectoryUpdater(driver.DirectoryUpdaterConfig{Node: cfg.Identity.Node, Env: cfg.Env, Directory: n.maintenance.catalog, Logger: cfg.Logger})
-	n.shardEvents = driver.NewEventWriter(driver.EventWriterConfig{Env: cfg.Env, Queue: n.queue,
-		Store: n.maintenance.catalog, MayStore: n.StoresShardEvents, UnixNow: cfg.UnixNow, Logger: cfg.Logger})
+	n.shardEvents = newEventWriter(n, catalog.ShardEvents, n.StoresShardEvents)
+	n.clusterEvents = newEventWriter(n, catalog.ClusterEvents, n.StoresClusterEvents)
 	n.driver = driver.New(driver.Config{Env: cfg.Env, Cluster: (*driverCluster)(n), Records: n.maintenance.catalog, Logger: cfg.Logger, UnixNow: cfg.UnixNow,
 		Roster: n.maintenance.catalog, Home: n.maintenance.catalog, Polls: n.maintenance.polls,
-		Crossings: n.maintenance.catalog})
+		Crossings: n.maintenance.catalog, Report: n.addClusterEvent})
 	// The oracle reads n.store, which is set before the first allocation.
 	roleChanges := new(atomic.Uint64)
 	n.oracle = revision.NewOracle(revision.OracleConfig{Meta: func() (revision.Meta, bool) { return revision.MetaIn(n.store) }, Now: cfg.Env.Now, AdvanceBy: cfg.AdvanceBoundBy,
@@ -456,6 +458,7 @@ func (n *Node) Close() {
 	n.driver.Stop(math.MaxUint64)
 	n.directoryUpdater.Close()
 	n.shardEvents.Close()
+	n.clusterEvents.Close()
 	n.lessor.Close()
 	n.routers.close()
 	n.store.Close()

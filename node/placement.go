@@ -9,6 +9,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/placement"
+	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/placement/crossing"
 	"github.com/kiloraft/kiloraft/placement/driver"
 	"github.com/kiloraft/kiloraft/shard"
@@ -36,6 +37,21 @@ func (n *Node) StoresShardEvents() bool { return n.gate().IsActive(clusterversio
 
 // UnstoredShardEvents returns the events that this node has yet to store there, the oldest first.
 func (n *Node) UnstoredShardEvents() []shardevent.Event { return n.shardEvents.Unstored() }
+
+// StoresClusterEvents reports whether the cluster's version keeps the events of nodes and pins in the meta shard.
+func (n *Node) StoresClusterEvents() bool { return n.gate().IsActive(clusterversion.V16) }
+
+// addClusterEvent drops an event until the cluster's version stores it.
+func (n *Node) addClusterEvent(e catalog.ClusterEvent) {
+	if n.StoresClusterEvents() {
+		n.clusterEvents.Add(e)
+	}
+}
+
+func newEventWriter[E any](n *Node, ring *catalog.EventRing[E], mayStore func() bool) *driver.EventWriter[E] {
+	return driver.NewEventWriter(driver.EventWriterConfig[E]{Env: n.cfg.Env, Queue: n.queue, Ring: ring,
+		Catalog: n.maintenance.catalog, MayStore: mayStore, UnixNow: n.cfg.UnixNow, Logger: n.cfg.Logger})
+}
 
 // supervisePlacement stops placement when this node no longer leads the meta shard. Until
 // the next check two drivers may be running. That is safe, because every step names the

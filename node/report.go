@@ -161,7 +161,7 @@ func (n *Node) Report(q ReportQuery) *pb.NodeReportResponse {
 		report.Rates = n.describeRates()
 	}
 	if q.Placement || q.Stopping != 0 {
-		report.Placement = describePlacement(n.driver.Summary())
+		report.Placement = describePlacement(n.driver.Summary(), n.gate().IsActive(clusterversion.V16))
 	}
 	if q.Stopping != 0 || q.Differences != nil {
 		report.Node.State = n.standing.nodeState().String()
@@ -196,7 +196,8 @@ func (n *Node) Explain(q ReportQuery, report *pb.NodeReportResponse, done func(*
 	})
 }
 
-func describePlacement(s *driver.Summary) *pb.PlacementReport {
+// describePlacement has the fields of cluster version 16 only with withQuorums.
+func describePlacement(s *driver.Summary, withQuorums bool) *pb.PlacementReport {
 	if s == nil {
 		return nil
 	}
@@ -207,10 +208,17 @@ func describePlacement(s *driver.Summary) *pb.PlacementReport {
 		r.Home = append(r.Home, uint64(id))
 	}
 	for _, n := range s.Nodes {
-		r.Nodes = append(r.Nodes, &pb.PlacementNode{
+		described := &pb.PlacementNode{
 			Id: uint64(n.ID), State: n.State.String(), Live: n.Live, Dead: n.Dead, SilentSeconds: n.Silence.Seconds(), SlowSeconds: n.Slow.Seconds(),
 			Leaders: uint64(n.Leaders), Replicas: uint64(n.Replicas), Unplaceable: uint64(n.Unplaceable), Waiting: n.Waiting,
-		})
+		}
+		if withQuorums {
+			described.WithoutQuorum = uint64(n.WithoutQuorum)
+			for _, id := range n.ShardsWithoutQuorum {
+				described.ShardsWithoutQuorum = append(described.ShardsWithoutQuorum, uint64(id))
+			}
+		}
+		r.Nodes = append(r.Nodes, described)
 	}
 	for _, note := range s.Shards {
 		r.Shards = append(r.Shards, &pb.PlacementNote{Id: uint64(note.Shard), Text: note.Text})

@@ -207,6 +207,28 @@ func (p *Plan) IsUnplaceable(d *shard.Descriptor) bool {
 	return free <= 0
 }
 
+// PinLeavesNoNode reports whether a binding pin excludes every node that could take the place of a shard's voter.
+func (p *Plan) PinLeavesNoNode(s *Shard) bool {
+	return p.pins != nil && !slices.ContainsFunc(p.all, func(n *nodeStats) bool {
+		r, member := s.Descriptor.ReplicaOn(n.id)
+		return p.mayVoteIn(s, n.id) && !(member && isVoter(r))
+	})
+}
+
+// HasLostQuorum reports whether too few voters of d are live to replace any of them.
+func (p *Plan) HasLostQuorum(d *shard.Descriptor) bool {
+	all, live := 0, 0
+	for _, r := range d.Replicas {
+		if isVoter(r) {
+			all++
+			if p.isLive(r.Node) {
+				live++
+			}
+		}
+	}
+	return 2*live <= all
+}
+
 // lagText returns how far a learner is behind.
 func (s *Shard) lagText(r shard.Replica) string {
 	progress := s.progress(r.ID)

@@ -70,6 +70,7 @@ func (s *server) addConsoleRoutes(mux *http.ServeMux, hosts []string) {
 			return client.FromRouter(s.node.Router()).History(ctx, key, o)
 		},
 		Compacted: func() client.Revision { return max(s.node.Store().Compacted(), s.node.Store().OldestReadable()) },
+		Cluster:   func() pb.ClusterServer { return s.admin.Load() },
 	}))
 	relative := func(*http.Request) string { return "." + console.Path } // a proxy may serve the port under a path
 	for _, pattern := range []string{"/{$}", strings.TrimSuffix(console.Path, "/")} {

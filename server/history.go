@@ -95,7 +95,15 @@ func (s *server) newHistory() *history.Service {
 	return history.NewService(history.Config{Recorder: s.recorder, Journal: s.journal,
 		Ask: s.peers.nodeHistory, Heard: s.node.Host().SupportedBy, Shards: s.listShards, WallClock: time.Now,
 		ShardEvents: history.ShardEvents{Stored: s.listShardEvents, Unstored: s.node.UnstoredShardEvents,
-			AreStored: s.node.StoresShardEvents}})
+			AreStored: s.node.StoresShardEvents},
+		ClusterEvents: history.ClusterEvents{Stored: s.listClusterEvents, AreStored: s.node.StoresClusterEvents}})
+}
+
+// listClusterEvents is history.ClusterEvents.Stored.
+func (s *server) listClusterEvents(ctx context.Context) (catalog.Stored[catalog.ClusterEvent], error) {
+	ctx, cancel := context.WithTimeout(ctx, historyRecordsTimeout)
+	defer cancel()
+	return await.Result(ctx, s.node.Catalog().ListClusterEvents)
 }
 
 // listShardEvents is history.ShardEvents.Stored.

@@ -16,7 +16,7 @@ func Difference(sh *pb.ShardInfo, r *pb.ReplicaInfo) (what, todo string) {
 		return fmt.Sprintf("the replica on node %d differs from the majority and is quarantined; "+
 				"it will not be rebuilt "+
 				"while that store's set-aside directory holds %d copies", r.Node, quarantine.CopiesMax),
-			"test that machine's memory and disk; compare the copies with `kiloraft debug restore --dry-run`, and delete one"
+			"test that machine's memory and disk; compare the copies with `kiloraft debug restore --dry-run …`, and delete one"
 	case level == quarantine.Outvoted:
 		return fmt.Sprintf("the replica on node %d differs from the majority: it probably has corrupt data, "+
 				"and is quarantined", r.Node),

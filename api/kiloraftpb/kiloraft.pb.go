@@ -2910,6 +2910,7 @@ type ShardInfo struct {
 	Lease           bool           `protobuf:"varint,8,opt,name=lease,proto3" json:"lease,omitempty"`                                             // the leader has a lease: it answers reads without asking its followers
 	Restoring       bool           `protobuf:"varint,9,opt,name=restoring,proto3" json:"restoring,omitempty"`                                     // as its leader says
 	UnderReplicated bool           `protobuf:"varint,10,opt,name=under_replicated,json=underReplicated,proto3" json:"under_replicated,omitempty"` // only from ListShards: it counts in StatusResponse.shards_lacking_voters
+	Pin             *Pin           `protobuf:"bytes,11,opt,name=pin,proto3" json:"pin,omitempty"`                                                 // only from ListShards: the pin of all its keys; absent: none, or placement is not running
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -3012,6 +3013,13 @@ func (x *ShardInfo) GetUnderReplicated() bool {
 		return x.UnderReplicated
 	}
 	return false
+}
+
+func (x *ShardInfo) GetPin() *Pin {
+	if x != nil {
+		return x.Pin
+	}
+	return nil
 }
 
 type ReplicaInfo struct {
@@ -4016,9 +4024,9 @@ type HistoryResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Timeline *Timeline              `protobuf:"bytes,1,opt,name=timeline,proto3" json:"timeline,omitempty"`
 	Cluster  *Series                `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"` // of the nodes that have figures for a step; the called node has copies of those of dead nodes
-	// The newest 200 of nodes and settings, 200 of leaders and 200 of shards, however old; the oldest first.
+	// The newest 200 of nodes, pins and settings, 200 of leaders and 200 of shards, however old; the oldest first.
 	Events        []*ClusterEvent `protobuf:"bytes,3,rep,name=events,proto3" json:"events,omitempty"`
-	EventsWarning string          `protobuf:"bytes,4,opt,name=events_warning,json=eventsWarning,proto3" json:"events_warning,omitempty"` // why events of shards are missing, or may get lost; empty: they do not
+	EventsWarning string          `protobuf:"bytes,4,opt,name=events_warning,json=eventsWarning,proto3" json:"events_warning,omitempty"` // why stored events are missing, or may get lost; empty: they do not
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4083,18 +4091,21 @@ func (x *HistoryResponse) GetEventsWarning() string {
 
 // ClusterEvent is a change of leaders, of shards, of a node or of a setting.
 type ClusterEvent struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`                                 // "joined", "restarted", "removed", "silent" or "heard" of a node; "leaders"; "setting"; that of a ShardEvent
-	Unix          float64                `protobuf:"fixed64,2,opt,name=unix,proto3" json:"unix,omitempty"`                               // when a node first saw it, by the clock of the called node
-	AgeSeconds    float64                `protobuf:"fixed64,3,opt,name=age_seconds,json=ageSeconds,proto3" json:"age_seconds,omitempty"` // in place of unix, between nodes
-	Node          uint64                 `protobuf:"varint,4,opt,name=node,proto3" json:"node,omitempty"`                                // of "leaders": the new one; of a ShardEvent: its target
-	SourceNode    uint64                 `protobuf:"varint,5,opt,name=source_node,json=sourceNode,proto3" json:"source_node,omitempty"`  // of "leaders": the former one; of a ShardEvent: its source
-	Shards        []uint64               `protobuf:"varint,6,rep,packed,name=shards,proto3" json:"shards,omitempty"`                     // of "leaders" and ShardEvents: the first few; of splits and merges the right ones
-	Count         uint32                 `protobuf:"varint,7,opt,name=count,proto3" json:"count,omitempty"`                              // of all these shards
-	Name          string                 `protobuf:"bytes,8,opt,name=name,proto3" json:"name,omitempty"`                                 // of the setting
-	Value         string                 `protobuf:"bytes,9,opt,name=value,proto3" json:"value,omitempty"`                               // of the setting; of "restarted": the incarnation
-	Observers     []uint64               `protobuf:"varint,10,rep,packed,name=observers,proto3" json:"observers,omitempty"`              // the nodes that have seen it; empty for a ShardEvent
-	ShardEvent    *ShardEvent            `protobuf:"bytes,11,opt,name=shard_event,json=shardEvent,proto3" json:"shard_event,omitempty"`  // that of the first shard
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Of a node "joined", "restarted", "removed", "silent", "heard", "dead", or its new state: "draining",
+	// "decommissioning" or "serving". Otherwise "leaders", "setting", "pinned", "unpinned", or that of a ShardEvent.
+	Kind          string      `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Unix          float64     `protobuf:"fixed64,2,opt,name=unix,proto3" json:"unix,omitempty"`                               // when a node first saw it, by the clock of the called node
+	AgeSeconds    float64     `protobuf:"fixed64,3,opt,name=age_seconds,json=ageSeconds,proto3" json:"age_seconds,omitempty"` // in place of unix, between nodes
+	Node          uint64      `protobuf:"varint,4,opt,name=node,proto3" json:"node,omitempty"`                                // of "leaders": the new one; of a ShardEvent: its target
+	SourceNode    uint64      `protobuf:"varint,5,opt,name=source_node,json=sourceNode,proto3" json:"source_node,omitempty"`  // of "leaders": the former one; of a ShardEvent: its source
+	Shards        []uint64    `protobuf:"varint,6,rep,packed,name=shards,proto3" json:"shards,omitempty"`                     // of "leaders" and ShardEvents: the first few; of splits and merges the right ones
+	Count         uint32      `protobuf:"varint,7,opt,name=count,proto3" json:"count,omitempty"`                              // of all these shards
+	Name          string      `protobuf:"bytes,8,opt,name=name,proto3" json:"name,omitempty"`                                 // of the setting
+	Value         string      `protobuf:"bytes,9,opt,name=value,proto3" json:"value,omitempty"`                               // of the setting; of "restarted": the incarnation
+	Observers     []uint64    `protobuf:"varint,10,rep,packed,name=observers,proto3" json:"observers,omitempty"`              // the nodes that have seen it; empty if it is only stored in the meta shard
+	ShardEvent    *ShardEvent `protobuf:"bytes,11,opt,name=shard_event,json=shardEvent,proto3" json:"shard_event,omitempty"`  // that of the first shard
+	Pin           *Pin        `protobuf:"bytes,12,opt,name=pin,proto3" json:"pin,omitempty"`                                  // that was set or removed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4202,6 +4213,13 @@ func (x *ClusterEvent) GetObservers() []uint64 {
 func (x *ClusterEvent) GetShardEvent() *ShardEvent {
 	if x != nil {
 		return x.ShardEvent
+	}
+	return nil
+}
+
+func (x *ClusterEvent) GetPin() *Pin {
+	if x != nil {
+		return x.Pin
 	}
 	return nil
 }
@@ -8802,8 +8820,11 @@ type PlacementNode struct {
 	Unplaceable   uint64                 `protobuf:"varint,8,opt,name=unplaceable,proto3" json:"unplaceable,omitempty"`                     // its replicas that no other node can take
 	SlowSeconds   float64                `protobuf:"fixed64,9,opt,name=slow_seconds,json=slowSeconds,proto3" json:"slow_seconds,omitempty"` // for how long the other nodes have found it slow; 0: it is not
 	Waiting       string                 `protobuf:"bytes,10,opt,name=waiting,proto3" json:"waiting,omitempty"`                             // what keeps it from being drained, decommissioned or, if it is dead, replaced
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The fields below are of cluster version 16, and only for a node that is not live.
+	WithoutQuorum       uint64   `protobuf:"varint,11,opt,name=without_quorum,json=withoutQuorum,proto3" json:"without_quorum,omitempty"`                            // its replicas whose shards have lost quorum
+	ShardsWithoutQuorum []uint64 `protobuf:"varint,12,rep,packed,name=shards_without_quorum,json=shardsWithoutQuorum,proto3" json:"shards_without_quorum,omitempty"` // the first few of these shards
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *PlacementNode) Reset() {
@@ -8904,6 +8925,20 @@ func (x *PlacementNode) GetWaiting() string {
 		return x.Waiting
 	}
 	return ""
+}
+
+func (x *PlacementNode) GetWithoutQuorum() uint64 {
+	if x != nil {
+		return x.WithoutQuorum
+	}
+	return 0
+}
+
+func (x *PlacementNode) GetShardsWithoutQuorum() []uint64 {
+	if x != nil {
+		return x.ShardsWithoutQuorum
+	}
+	return nil
 }
 
 type PlacementNote struct {
@@ -13959,7 +13994,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x06shards\x18\x01 \x03(\v2\x16.kiloraft.v1.ShardInfoR\x06shards\x12\x19\n" +
 	"\x05total\x18\x02 \x01(\x04H\x00R\x05total\x88\x01\x01\x12!\n" +
 	"\fsilent_nodes\x18\x03 \x03(\x04R\vsilentNodesB\b\n" +
-	"\x06_total\"\xd4\x02\n" +
+	"\x06_total\"\xf8\x02\n" +
 	"\tShardInfo\x127\n" +
 	"\n" +
 	"descriptor\x18\x01 \x01(\v2\x17.kiloraft.v1.DescriptorR\n" +
@@ -13974,7 +14009,8 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x05lease\x18\b \x01(\bR\x05lease\x12\x1c\n" +
 	"\trestoring\x18\t \x01(\bR\trestoring\x12)\n" +
 	"\x10under_replicated\x18\n" +
-	" \x01(\bR\x0funderReplicated\"\xe7\n" +
+	" \x01(\bR\x0funderReplicated\x12\"\n" +
+	"\x03pin\x18\v \x01(\v2\x10.kiloraft.v1.PinR\x03pin\"\xe7\n" +
 	"\n" +
 	"\vReplicaInfo\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x18\n" +
@@ -14080,7 +14116,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\btimeline\x18\x01 \x01(\v2\x15.kiloraft.v1.TimelineR\btimeline\x12-\n" +
 	"\acluster\x18\x02 \x01(\v2\x13.kiloraft.v1.SeriesR\acluster\x121\n" +
 	"\x06events\x18\x03 \x03(\v2\x19.kiloraft.v1.ClusterEventR\x06events\x12%\n" +
-	"\x0eevents_warning\x18\x04 \x01(\tR\reventsWarning\"\xbc\x02\n" +
+	"\x0eevents_warning\x18\x04 \x01(\tR\reventsWarning\"\xe0\x02\n" +
 	"\fClusterEvent\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04unix\x18\x02 \x01(\x01R\x04unix\x12\x1f\n" +
@@ -14096,7 +14132,8 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\tobservers\x18\n" +
 	" \x03(\x04R\tobservers\x128\n" +
 	"\vshard_event\x18\v \x01(\v2\x17.kiloraft.v1.ShardEventR\n" +
-	"shardEvent\"\xb7\x01\n" +
+	"shardEvent\x12\"\n" +
+	"\x03pin\x18\f \x01(\v2\x10.kiloraft.v1.PinR\x03pin\"\xb7\x01\n" +
 	"\bTimeline\x12\x1d\n" +
 	"\n" +
 	"start_unix\x18\x01 \x01(\x01R\tstartUnix\x12!\n" +
@@ -14512,7 +14549,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x04home\x18\f \x03(\x04R\x04home\x12\x1f\n" +
 	"\vgathered_on\x18\r \x01(\x04R\n" +
 	"gatheredOn\x12(\n" +
-	"\x04pins\x18\x0e \x03(\v2\x14.kiloraft.v1.PinInfoR\x04pins\"\x99\x02\n" +
+	"\x04pins\x18\x0e \x03(\v2\x14.kiloraft.v1.PinInfoR\x04pins\"\xf4\x02\n" +
 	"\rPlacementNode\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x12\n" +
@@ -14524,7 +14561,9 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\vunplaceable\x18\b \x01(\x04R\vunplaceable\x12!\n" +
 	"\fslow_seconds\x18\t \x01(\x01R\vslowSeconds\x12\x18\n" +
 	"\awaiting\x18\n" +
-	" \x01(\tR\awaiting\"3\n" +
+	" \x01(\tR\awaiting\x12%\n" +
+	"\x0ewithout_quorum\x18\v \x01(\x04R\rwithoutQuorum\x122\n" +
+	"\x15shards_without_quorum\x18\f \x03(\x04R\x13shardsWithoutQuorum\"3\n" +
 	"\rPlacementNote\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\"\x88\x01\n" +
@@ -15184,257 +15223,259 @@ var file_api_kiloraft_proto_depIdxs = []int32{
 	38,  // 29: kiloraft.v1.ListShardsResponse.shards:type_name -> kiloraft.v1.ShardInfo
 	17,  // 30: kiloraft.v1.ShardInfo.descriptor:type_name -> kiloraft.v1.Descriptor
 	39,  // 31: kiloraft.v1.ShardInfo.replicas:type_name -> kiloraft.v1.ReplicaInfo
-	17,  // 32: kiloraft.v1.ReplicaInfo.descriptor:type_name -> kiloraft.v1.Descriptor
-	47,  // 33: kiloraft.v1.ReplicaInfo.progress:type_name -> kiloraft.v1.MemberProgress
-	45,  // 34: kiloraft.v1.ReplicaInfo.check:type_name -> kiloraft.v1.ReplicaCheck
-	46,  // 35: kiloraft.v1.ReplicaInfo.snapshot_size:type_name -> kiloraft.v1.SnapshotSize
-	44,  // 36: kiloraft.v1.ReplicaInfo.hot_keys:type_name -> kiloraft.v1.HotKey
-	41,  // 37: kiloraft.v1.ReplicaInfo.old_parts:type_name -> kiloraft.v1.OldParts
-	40,  // 38: kiloraft.v1.ReplicaInfo.sweeps:type_name -> kiloraft.v1.Sweep
-	42,  // 39: kiloraft.v1.OldParts.oldest:type_name -> kiloraft.v1.HeldPart
-	43,  // 40: kiloraft.v1.OldParts.keys:type_name -> kiloraft.v1.BlockedKeys
-	51,  // 41: kiloraft.v1.HistoryResponse.timeline:type_name -> kiloraft.v1.Timeline
-	53,  // 42: kiloraft.v1.HistoryResponse.cluster:type_name -> kiloraft.v1.Series
-	50,  // 43: kiloraft.v1.HistoryResponse.events:type_name -> kiloraft.v1.ClusterEvent
-	61,  // 44: kiloraft.v1.ClusterEvent.shard_event:type_name -> kiloraft.v1.ShardEvent
-	52,  // 45: kiloraft.v1.Timeline.nodes:type_name -> kiloraft.v1.HistoryNode
-	53,  // 46: kiloraft.v1.HistoryNode.series:type_name -> kiloraft.v1.Series
-	56,  // 47: kiloraft.v1.CallersResponse.callers:type_name -> kiloraft.v1.CallerRow
-	51,  // 48: kiloraft.v1.HeatMapResponse.timeline:type_name -> kiloraft.v1.Timeline
-	59,  // 49: kiloraft.v1.HeatMapResponse.rows:type_name -> kiloraft.v1.HeatRow
-	60,  // 50: kiloraft.v1.HeatMapResponse.events:type_name -> kiloraft.v1.HeatEvent
-	61,  // 51: kiloraft.v1.HeatEvent.event:type_name -> kiloraft.v1.ShardEvent
-	54,  // 52: kiloraft.v1.NodeHistoryRequest.callers:type_name -> kiloraft.v1.CallersRequest
-	64,  // 53: kiloraft.v1.NodeHistoryResponse.steps:type_name -> kiloraft.v1.NodeStep
-	44,  // 54: kiloraft.v1.NodeHistoryResponse.keys:type_name -> kiloraft.v1.HotKey
-	61,  // 55: kiloraft.v1.NodeHistoryResponse.events:type_name -> kiloraft.v1.ShardEvent
-	63,  // 56: kiloraft.v1.NodeHistoryResponse.copies:type_name -> kiloraft.v1.NodeHistoryResponse
-	50,  // 57: kiloraft.v1.NodeHistoryResponse.cluster_events:type_name -> kiloraft.v1.ClusterEvent
-	55,  // 58: kiloraft.v1.NodeHistoryResponse.callers:type_name -> kiloraft.v1.CallersResponse
-	66,  // 59: kiloraft.v1.NodeStep.reads:type_name -> kiloraft.v1.Latencies
-	66,  // 60: kiloraft.v1.NodeStep.writes:type_name -> kiloraft.v1.Latencies
-	65,  // 61: kiloraft.v1.NodeStep.keys:type_name -> kiloraft.v1.StepKeys
-	66,  // 62: kiloraft.v1.NodeStep.client_reads:type_name -> kiloraft.v1.Latencies
-	66,  // 63: kiloraft.v1.NodeStep.client_writes:type_name -> kiloraft.v1.Latencies
-	67,  // 64: kiloraft.v1.LimitInfo.limit:type_name -> kiloraft.v1.Limit
-	69,  // 65: kiloraft.v1.LimitInfo.quota:type_name -> kiloraft.v1.QuotaUse
-	72,  // 66: kiloraft.v1.LimitInfo.rate:type_name -> kiloraft.v1.RateUse
-	68,  // 67: kiloraft.v1.ListLimitsResponse.limits:type_name -> kiloraft.v1.LimitInfo
-	67,  // 68: kiloraft.v1.SetLimitResponse.limit:type_name -> kiloraft.v1.Limit
-	67,  // 69: kiloraft.v1.SetLimitResponse.previous:type_name -> kiloraft.v1.Limit
-	67,  // 70: kiloraft.v1.RemoveLimitResponse.removed:type_name -> kiloraft.v1.Limit
-	67,  // 71: kiloraft.v1.ImportLimitsRequest.limits:type_name -> kiloraft.v1.Limit
-	67,  // 72: kiloraft.v1.ImportLimitsResponse.left_out:type_name -> kiloraft.v1.Limit
-	81,  // 73: kiloraft.v1.ListSettingsResponse.settings:type_name -> kiloraft.v1.Setting
-	81,  // 74: kiloraft.v1.SetSettingResponse.setting:type_name -> kiloraft.v1.Setting
-	88,  // 75: kiloraft.v1.UsageResponse.usage:type_name -> kiloraft.v1.PrefixUsage
-	88,  // 76: kiloraft.v1.PrefixUsage.children:type_name -> kiloraft.v1.PrefixUsage
-	92,  // 77: kiloraft.v1.InspectKeyResponse.versions:type_name -> kiloraft.v1.KeyVersion
-	42,  // 78: kiloraft.v1.InspectKeyResponse.parts:type_name -> kiloraft.v1.HeldPart
-	91,  // 79: kiloraft.v1.InspectKeyResponse.decisions:type_name -> kiloraft.v1.KeyDecision
-	95,  // 80: kiloraft.v1.TransferLeaderResponse.forecast:type_name -> kiloraft.v1.Forecast
-	96,  // 81: kiloraft.v1.Forecast.changes:type_name -> kiloraft.v1.ForecastChange
-	10,  // 82: kiloraft.v1.JoinResponse.nodes:type_name -> kiloraft.v1.NodeAddress
-	102, // 83: kiloraft.v1.NodeReportRequest.quotas:type_name -> kiloraft.v1.QuotaPoll
-	101, // 84: kiloraft.v1.NodeReportRequest.differences:type_name -> kiloraft.v1.Differences
-	100, // 85: kiloraft.v1.NodeReportRequest.filter:type_name -> kiloraft.v1.ShardFilter
-	196, // 86: kiloraft.v1.NodeReportRequest.snapshot_limits:type_name -> kiloraft.v1.NodeReportRequest.SnapshotLimitsEntry
-	103, // 87: kiloraft.v1.QuotaPoll.segments:type_name -> kiloraft.v1.QuotaSegment
-	28,  // 88: kiloraft.v1.NodeReportResponse.node:type_name -> kiloraft.v1.NodeInfo
-	39,  // 89: kiloraft.v1.NodeReportResponse.replicas:type_name -> kiloraft.v1.ReplicaInfo
-	108, // 90: kiloraft.v1.NodeReportResponse.placement:type_name -> kiloraft.v1.PlacementReport
-	107, // 91: kiloraft.v1.NodeReportResponse.slow_peers:type_name -> kiloraft.v1.SlowPeer
-	104, // 92: kiloraft.v1.NodeReportResponse.quota_tallies:type_name -> kiloraft.v1.QuotaTally
-	68,  // 93: kiloraft.v1.NodeReportResponse.quotas:type_name -> kiloraft.v1.LimitInfo
-	68,  // 94: kiloraft.v1.NodeReportResponse.rates:type_name -> kiloraft.v1.LimitInfo
-	106, // 95: kiloraft.v1.NodeReportResponse.round_trips:type_name -> kiloraft.v1.PeerRoundTrip
-	109, // 96: kiloraft.v1.PlacementReport.nodes:type_name -> kiloraft.v1.PlacementNode
-	110, // 97: kiloraft.v1.PlacementReport.shards:type_name -> kiloraft.v1.PlacementNote
-	110, // 98: kiloraft.v1.PlacementReport.operations:type_name -> kiloraft.v1.PlacementNote
-	125, // 99: kiloraft.v1.PlacementReport.pins:type_name -> kiloraft.v1.PinInfo
-	118, // 100: kiloraft.v1.OperationResponse.operation:type_name -> kiloraft.v1.Operation
-	95,  // 101: kiloraft.v1.OperationResponse.forecast:type_name -> kiloraft.v1.Forecast
-	118, // 102: kiloraft.v1.ListOperationsResponse.operations:type_name -> kiloraft.v1.Operation
-	118, // 103: kiloraft.v1.ScatterShardsResponse.operations:type_name -> kiloraft.v1.Operation
-	110, // 104: kiloraft.v1.ScatterShardsResponse.refused:type_name -> kiloraft.v1.PlacementNote
-	110, // 105: kiloraft.v1.ExplainPlacementResponse.shards:type_name -> kiloraft.v1.PlacementNote
-	125, // 106: kiloraft.v1.ExplainPlacementResponse.pins:type_name -> kiloraft.v1.PinInfo
-	123, // 107: kiloraft.v1.PinTolerance.pin:type_name -> kiloraft.v1.Pin
-	23,  // 108: kiloraft.v1.PinTolerance.may_fail:type_name -> kiloraft.v1.FaultTolerance
-	123, // 109: kiloraft.v1.PinInfo.pin:type_name -> kiloraft.v1.Pin
-	125, // 110: kiloraft.v1.ListPinsResponse.pins:type_name -> kiloraft.v1.PinInfo
-	123, // 111: kiloraft.v1.SetPinRequest.pin:type_name -> kiloraft.v1.Pin
-	123, // 112: kiloraft.v1.SetPinResponse.previous:type_name -> kiloraft.v1.Pin
-	95,  // 113: kiloraft.v1.SetPinResponse.forecast:type_name -> kiloraft.v1.Forecast
-	123, // 114: kiloraft.v1.RemovePinResponse.removed:type_name -> kiloraft.v1.Pin
-	123, // 115: kiloraft.v1.RemovePinResponse.enclosing:type_name -> kiloraft.v1.Pin
-	17,  // 116: kiloraft.v1.ChangeMembershipResponse.descriptor:type_name -> kiloraft.v1.Descriptor
-	136, // 117: kiloraft.v1.SplitShardResponse.splits:type_name -> kiloraft.v1.ShardSplit
-	17,  // 118: kiloraft.v1.ShardSplit.parent:type_name -> kiloraft.v1.Descriptor
-	17,  // 119: kiloraft.v1.ShardSplit.child:type_name -> kiloraft.v1.Descriptor
-	139, // 120: kiloraft.v1.PlanSplitResponse.parts:type_name -> kiloraft.v1.SplitPart
-	118, // 121: kiloraft.v1.MergePrefixResponse.operations:type_name -> kiloraft.v1.Operation
-	142, // 122: kiloraft.v1.MergePrefixResponse.staying:type_name -> kiloraft.v1.StayingBorder
-	118, // 123: kiloraft.v1.MergeShardsResponse.operation:type_name -> kiloraft.v1.Operation
-	95,  // 124: kiloraft.v1.MergeShardsResponse.forecast:type_name -> kiloraft.v1.Forecast
-	17,  // 125: kiloraft.v1.MergeShardsResponse.left:type_name -> kiloraft.v1.Descriptor
-	17,  // 126: kiloraft.v1.MergeShardsResponse.right:type_name -> kiloraft.v1.Descriptor
-	147, // 127: kiloraft.v1.UnsplitShardsResponse.borders:type_name -> kiloraft.v1.Border
-	16,  // 128: kiloraft.v1.PeerSplitShardRequest.epoch:type_name -> kiloraft.v1.Epoch
-	17,  // 129: kiloraft.v1.PeerSplitShardResponse.parent:type_name -> kiloraft.v1.Descriptor
-	17,  // 130: kiloraft.v1.PeerSplitShardResponse.children:type_name -> kiloraft.v1.Descriptor
-	156, // 131: kiloraft.v1.ListPrivilegesResponse.roles:type_name -> kiloraft.v1.RolePrivileges
-	161, // 132: kiloraft.v1.ExportLeasesResponse.leases:type_name -> kiloraft.v1.GrantedLease
-	161, // 133: kiloraft.v1.ImportLeasesRequest.leases:type_name -> kiloraft.v1.GrantedLease
-	167, // 134: kiloraft.v1.Backup.copy:type_name -> kiloraft.v1.FullCopy
-	166, // 135: kiloraft.v1.GetBackupResponse.backup:type_name -> kiloraft.v1.Backup
-	168, // 136: kiloraft.v1.GetBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
-	168, // 137: kiloraft.v1.UpdateBackupRequest.expected:type_name -> kiloraft.v1.BackupVersion
-	166, // 138: kiloraft.v1.UpdateBackupRequest.backup:type_name -> kiloraft.v1.Backup
-	166, // 139: kiloraft.v1.UpdateBackupResponse.backup:type_name -> kiloraft.v1.Backup
-	168, // 140: kiloraft.v1.UpdateBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
-	166, // 141: kiloraft.v1.StopBackupResponse.stopped:type_name -> kiloraft.v1.Backup
-	176, // 142: kiloraft.v1.Restore.progress:type_name -> kiloraft.v1.RestoreProgress
-	175, // 143: kiloraft.v1.BeginRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	175, // 144: kiloraft.v1.GetRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	176, // 145: kiloraft.v1.UpdateRestoreRequest.progress:type_name -> kiloraft.v1.RestoreProgress
-	175, // 146: kiloraft.v1.UpdateRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	185, // 147: kiloraft.v1.PutPrefixRestoreRequest.restore:type_name -> kiloraft.v1.PrefixRestore
-	185, // 148: kiloraft.v1.ListPrefixRestoresResponse.restores:type_name -> kiloraft.v1.PrefixRestore
-	185, // 149: kiloraft.v1.RemovePrefixRestoreRequest.replaced:type_name -> kiloraft.v1.PrefixRestore
-	185, // 150: kiloraft.v1.RemovePrefixRestoreResponse.removed:type_name -> kiloraft.v1.PrefixRestore
-	166, // 151: kiloraft.v1.BackupStatus.backup:type_name -> kiloraft.v1.Backup
-	175, // 152: kiloraft.v1.BackupStatus.restore:type_name -> kiloraft.v1.Restore
-	185, // 153: kiloraft.v1.BackupStatus.prefix_restores:type_name -> kiloraft.v1.PrefixRestore
-	6,   // 154: kiloraft.v1.Cluster.Info:input_type -> kiloraft.v1.InfoRequest
-	20,  // 155: kiloraft.v1.Cluster.Status:input_type -> kiloraft.v1.StatusRequest
-	26,  // 156: kiloraft.v1.Cluster.ListNodes:input_type -> kiloraft.v1.ListNodesRequest
-	36,  // 157: kiloraft.v1.Cluster.ListShards:input_type -> kiloraft.v1.ListShardsRequest
-	48,  // 158: kiloraft.v1.Cluster.History:input_type -> kiloraft.v1.HistoryRequest
-	57,  // 159: kiloraft.v1.Cluster.HeatMap:input_type -> kiloraft.v1.HeatMapRequest
-	79,  // 160: kiloraft.v1.Cluster.ListSettings:input_type -> kiloraft.v1.ListSettingsRequest
-	70,  // 161: kiloraft.v1.Cluster.ListLimits:input_type -> kiloraft.v1.ListLimitsRequest
-	89,  // 162: kiloraft.v1.Cluster.InspectKey:input_type -> kiloraft.v1.InspectKeyRequest
-	86,  // 163: kiloraft.v1.Cluster.Usage:input_type -> kiloraft.v1.UsageRequest
-	116, // 164: kiloraft.v1.Cluster.ListOperations:input_type -> kiloraft.v1.ListOperationsRequest
-	121, // 165: kiloraft.v1.Cluster.ExplainPlacement:input_type -> kiloraft.v1.ExplainPlacementRequest
-	126, // 166: kiloraft.v1.Cluster.ListPins:input_type -> kiloraft.v1.ListPinsRequest
-	54,  // 167: kiloraft.v1.Diagnosis.Callers:input_type -> kiloraft.v1.CallersRequest
-	137, // 168: kiloraft.v1.Diagnosis.PlanSplit:input_type -> kiloraft.v1.PlanSplitRequest
-	154, // 169: kiloraft.v1.Diagnosis.ListPrivileges:input_type -> kiloraft.v1.ListPrivilegesRequest
-	12,  // 170: kiloraft.v1.Admin.Init:input_type -> kiloraft.v1.InitRequest
-	93,  // 171: kiloraft.v1.Admin.TransferLeader:input_type -> kiloraft.v1.TransferLeaderRequest
-	82,  // 172: kiloraft.v1.Admin.SetSetting:input_type -> kiloraft.v1.SetSettingRequest
-	73,  // 173: kiloraft.v1.Admin.SetLimit:input_type -> kiloraft.v1.SetLimitRequest
-	75,  // 174: kiloraft.v1.Admin.RemoveLimit:input_type -> kiloraft.v1.RemoveLimitRequest
-	128, // 175: kiloraft.v1.Admin.SetPin:input_type -> kiloraft.v1.SetPinRequest
-	130, // 176: kiloraft.v1.Admin.RemovePin:input_type -> kiloraft.v1.RemovePinRequest
-	111, // 177: kiloraft.v1.Admin.ChangeReplicas:input_type -> kiloraft.v1.ChangeReplicasRequest
-	112, // 178: kiloraft.v1.Admin.DrainNode:input_type -> kiloraft.v1.DrainNodeRequest
-	113, // 179: kiloraft.v1.Admin.DecommissionNode:input_type -> kiloraft.v1.DecommissionNodeRequest
-	114, // 180: kiloraft.v1.Admin.CancelOperation:input_type -> kiloraft.v1.CancelOperationRequest
-	119, // 181: kiloraft.v1.Admin.ScatterShards:input_type -> kiloraft.v1.ScatterShardsRequest
-	140, // 182: kiloraft.v1.Admin.ScatterPrefix:input_type -> kiloraft.v1.PrefixRequest
-	84,  // 183: kiloraft.v1.Admin.CheckShard:input_type -> kiloraft.v1.CheckShardRequest
-	134, // 184: kiloraft.v1.Admin.SplitShard:input_type -> kiloraft.v1.SplitShardRequest
-	143, // 185: kiloraft.v1.Admin.MergeShards:input_type -> kiloraft.v1.MergeShardsRequest
-	140, // 186: kiloraft.v1.Admin.MergePrefix:input_type -> kiloraft.v1.PrefixRequest
-	145, // 187: kiloraft.v1.Admin.UnsplitShards:input_type -> kiloraft.v1.UnsplitShardsRequest
-	24,  // 188: kiloraft.v1.Admin.AdvanceRevision:input_type -> kiloraft.v1.AdvanceRevisionRequest
-	14,  // 189: kiloraft.v1.Admin.FinalizeUpgrade:input_type -> kiloraft.v1.FinalizeUpgradeRequest
-	152, // 190: kiloraft.v1.Admin.GrantPrivilege:input_type -> kiloraft.v1.PrivilegeRequest
-	152, // 191: kiloraft.v1.Admin.RevokePrivilege:input_type -> kiloraft.v1.PrivilegeRequest
-	157, // 192: kiloraft.v1.Admin.ExportPolicy:input_type -> kiloraft.v1.ExportPolicyRequest
-	162, // 193: kiloraft.v1.Admin.ExportLeases:input_type -> kiloraft.v1.ExportLeasesRequest
-	169, // 194: kiloraft.v1.Admin.GetBackup:input_type -> kiloraft.v1.GetBackupRequest
-	171, // 195: kiloraft.v1.Admin.UpdateBackup:input_type -> kiloraft.v1.UpdateBackupRequest
-	173, // 196: kiloraft.v1.Admin.StopBackup:input_type -> kiloraft.v1.StopBackupRequest
-	177, // 197: kiloraft.v1.Admin.BeginRestore:input_type -> kiloraft.v1.BeginRestoreRequest
-	179, // 198: kiloraft.v1.Admin.GetRestore:input_type -> kiloraft.v1.GetRestoreRequest
-	181, // 199: kiloraft.v1.Admin.UpdateRestore:input_type -> kiloraft.v1.UpdateRestoreRequest
-	164, // 200: kiloraft.v1.Admin.ImportLeases:input_type -> kiloraft.v1.ImportLeasesRequest
-	159, // 201: kiloraft.v1.Admin.ImportPolicy:input_type -> kiloraft.v1.ImportPolicyRequest
-	77,  // 202: kiloraft.v1.Admin.ImportLimits:input_type -> kiloraft.v1.ImportLimitsRequest
-	183, // 203: kiloraft.v1.Admin.EndRestore:input_type -> kiloraft.v1.EndRestoreRequest
-	186, // 204: kiloraft.v1.Admin.PutPrefixRestore:input_type -> kiloraft.v1.PutPrefixRestoreRequest
-	188, // 205: kiloraft.v1.Admin.ListPrefixRestores:input_type -> kiloraft.v1.ListPrefixRestoresRequest
-	190, // 206: kiloraft.v1.Admin.RemovePrefixRestore:input_type -> kiloraft.v1.RemovePrefixRestoreRequest
-	97,  // 207: kiloraft.v1.Peer.Join:input_type -> kiloraft.v1.JoinRequest
-	99,  // 208: kiloraft.v1.Peer.NodeReport:input_type -> kiloraft.v1.NodeReportRequest
-	62,  // 209: kiloraft.v1.Peer.NodeHistory:input_type -> kiloraft.v1.NodeHistoryRequest
-	132, // 210: kiloraft.v1.Peer.ChangeMembership:input_type -> kiloraft.v1.ChangeMembershipRequest
-	148, // 211: kiloraft.v1.Peer.SplitShard:input_type -> kiloraft.v1.PeerSplitShardRequest
-	150, // 212: kiloraft.v1.Peer.TransferShard:input_type -> kiloraft.v1.TransferShardRequest
-	2,   // 213: kiloraft.v1.Peer.RefreshPolicy:input_type -> kiloraft.v1.RefreshPolicyRequest
-	4,   // 214: kiloraft.v1.Peer.RefreshLimits:input_type -> kiloraft.v1.RefreshLimitsRequest
-	0,   // 215: kiloraft.v1.Debug.Capture:input_type -> kiloraft.v1.CaptureRequest
-	8,   // 216: kiloraft.v1.Cluster.Info:output_type -> kiloraft.v1.InfoResponse
-	21,  // 217: kiloraft.v1.Cluster.Status:output_type -> kiloraft.v1.StatusResponse
-	27,  // 218: kiloraft.v1.Cluster.ListNodes:output_type -> kiloraft.v1.ListNodesResponse
-	37,  // 219: kiloraft.v1.Cluster.ListShards:output_type -> kiloraft.v1.ListShardsResponse
-	49,  // 220: kiloraft.v1.Cluster.History:output_type -> kiloraft.v1.HistoryResponse
-	58,  // 221: kiloraft.v1.Cluster.HeatMap:output_type -> kiloraft.v1.HeatMapResponse
-	80,  // 222: kiloraft.v1.Cluster.ListSettings:output_type -> kiloraft.v1.ListSettingsResponse
-	71,  // 223: kiloraft.v1.Cluster.ListLimits:output_type -> kiloraft.v1.ListLimitsResponse
-	90,  // 224: kiloraft.v1.Cluster.InspectKey:output_type -> kiloraft.v1.InspectKeyResponse
-	87,  // 225: kiloraft.v1.Cluster.Usage:output_type -> kiloraft.v1.UsageResponse
-	117, // 226: kiloraft.v1.Cluster.ListOperations:output_type -> kiloraft.v1.ListOperationsResponse
-	122, // 227: kiloraft.v1.Cluster.ExplainPlacement:output_type -> kiloraft.v1.ExplainPlacementResponse
-	127, // 228: kiloraft.v1.Cluster.ListPins:output_type -> kiloraft.v1.ListPinsResponse
-	55,  // 229: kiloraft.v1.Diagnosis.Callers:output_type -> kiloraft.v1.CallersResponse
-	138, // 230: kiloraft.v1.Diagnosis.PlanSplit:output_type -> kiloraft.v1.PlanSplitResponse
-	155, // 231: kiloraft.v1.Diagnosis.ListPrivileges:output_type -> kiloraft.v1.ListPrivilegesResponse
-	13,  // 232: kiloraft.v1.Admin.Init:output_type -> kiloraft.v1.InitResponse
-	94,  // 233: kiloraft.v1.Admin.TransferLeader:output_type -> kiloraft.v1.TransferLeaderResponse
-	83,  // 234: kiloraft.v1.Admin.SetSetting:output_type -> kiloraft.v1.SetSettingResponse
-	74,  // 235: kiloraft.v1.Admin.SetLimit:output_type -> kiloraft.v1.SetLimitResponse
-	76,  // 236: kiloraft.v1.Admin.RemoveLimit:output_type -> kiloraft.v1.RemoveLimitResponse
-	129, // 237: kiloraft.v1.Admin.SetPin:output_type -> kiloraft.v1.SetPinResponse
-	131, // 238: kiloraft.v1.Admin.RemovePin:output_type -> kiloraft.v1.RemovePinResponse
-	115, // 239: kiloraft.v1.Admin.ChangeReplicas:output_type -> kiloraft.v1.OperationResponse
-	115, // 240: kiloraft.v1.Admin.DrainNode:output_type -> kiloraft.v1.OperationResponse
-	115, // 241: kiloraft.v1.Admin.DecommissionNode:output_type -> kiloraft.v1.OperationResponse
-	115, // 242: kiloraft.v1.Admin.CancelOperation:output_type -> kiloraft.v1.OperationResponse
-	120, // 243: kiloraft.v1.Admin.ScatterShards:output_type -> kiloraft.v1.ScatterShardsResponse
-	120, // 244: kiloraft.v1.Admin.ScatterPrefix:output_type -> kiloraft.v1.ScatterShardsResponse
-	85,  // 245: kiloraft.v1.Admin.CheckShard:output_type -> kiloraft.v1.CheckShardResponse
-	135, // 246: kiloraft.v1.Admin.SplitShard:output_type -> kiloraft.v1.SplitShardResponse
-	144, // 247: kiloraft.v1.Admin.MergeShards:output_type -> kiloraft.v1.MergeShardsResponse
-	141, // 248: kiloraft.v1.Admin.MergePrefix:output_type -> kiloraft.v1.MergePrefixResponse
-	146, // 249: kiloraft.v1.Admin.UnsplitShards:output_type -> kiloraft.v1.UnsplitShardsResponse
-	25,  // 250: kiloraft.v1.Admin.AdvanceRevision:output_type -> kiloraft.v1.AdvanceRevisionResponse
-	15,  // 251: kiloraft.v1.Admin.FinalizeUpgrade:output_type -> kiloraft.v1.FinalizeUpgradeResponse
-	153, // 252: kiloraft.v1.Admin.GrantPrivilege:output_type -> kiloraft.v1.PrivilegeResponse
-	153, // 253: kiloraft.v1.Admin.RevokePrivilege:output_type -> kiloraft.v1.PrivilegeResponse
-	158, // 254: kiloraft.v1.Admin.ExportPolicy:output_type -> kiloraft.v1.ExportPolicyResponse
-	163, // 255: kiloraft.v1.Admin.ExportLeases:output_type -> kiloraft.v1.ExportLeasesResponse
-	170, // 256: kiloraft.v1.Admin.GetBackup:output_type -> kiloraft.v1.GetBackupResponse
-	172, // 257: kiloraft.v1.Admin.UpdateBackup:output_type -> kiloraft.v1.UpdateBackupResponse
-	174, // 258: kiloraft.v1.Admin.StopBackup:output_type -> kiloraft.v1.StopBackupResponse
-	178, // 259: kiloraft.v1.Admin.BeginRestore:output_type -> kiloraft.v1.BeginRestoreResponse
-	180, // 260: kiloraft.v1.Admin.GetRestore:output_type -> kiloraft.v1.GetRestoreResponse
-	182, // 261: kiloraft.v1.Admin.UpdateRestore:output_type -> kiloraft.v1.UpdateRestoreResponse
-	165, // 262: kiloraft.v1.Admin.ImportLeases:output_type -> kiloraft.v1.ImportLeasesResponse
-	160, // 263: kiloraft.v1.Admin.ImportPolicy:output_type -> kiloraft.v1.ImportPolicyResponse
-	78,  // 264: kiloraft.v1.Admin.ImportLimits:output_type -> kiloraft.v1.ImportLimitsResponse
-	184, // 265: kiloraft.v1.Admin.EndRestore:output_type -> kiloraft.v1.EndRestoreResponse
-	187, // 266: kiloraft.v1.Admin.PutPrefixRestore:output_type -> kiloraft.v1.PutPrefixRestoreResponse
-	189, // 267: kiloraft.v1.Admin.ListPrefixRestores:output_type -> kiloraft.v1.ListPrefixRestoresResponse
-	191, // 268: kiloraft.v1.Admin.RemovePrefixRestore:output_type -> kiloraft.v1.RemovePrefixRestoreResponse
-	98,  // 269: kiloraft.v1.Peer.Join:output_type -> kiloraft.v1.JoinResponse
-	105, // 270: kiloraft.v1.Peer.NodeReport:output_type -> kiloraft.v1.NodeReportResponse
-	63,  // 271: kiloraft.v1.Peer.NodeHistory:output_type -> kiloraft.v1.NodeHistoryResponse
-	133, // 272: kiloraft.v1.Peer.ChangeMembership:output_type -> kiloraft.v1.ChangeMembershipResponse
-	149, // 273: kiloraft.v1.Peer.SplitShard:output_type -> kiloraft.v1.PeerSplitShardResponse
-	151, // 274: kiloraft.v1.Peer.TransferShard:output_type -> kiloraft.v1.TransferShardResponse
-	3,   // 275: kiloraft.v1.Peer.RefreshPolicy:output_type -> kiloraft.v1.RefreshPolicyResponse
-	5,   // 276: kiloraft.v1.Peer.RefreshLimits:output_type -> kiloraft.v1.RefreshLimitsResponse
-	1,   // 277: kiloraft.v1.Debug.Capture:output_type -> kiloraft.v1.CaptureResponse
-	216, // [216:278] is the sub-list for method output_type
-	154, // [154:216] is the sub-list for method input_type
-	154, // [154:154] is the sub-list for extension type_name
-	154, // [154:154] is the sub-list for extension extendee
-	0,   // [0:154] is the sub-list for field type_name
+	123, // 32: kiloraft.v1.ShardInfo.pin:type_name -> kiloraft.v1.Pin
+	17,  // 33: kiloraft.v1.ReplicaInfo.descriptor:type_name -> kiloraft.v1.Descriptor
+	47,  // 34: kiloraft.v1.ReplicaInfo.progress:type_name -> kiloraft.v1.MemberProgress
+	45,  // 35: kiloraft.v1.ReplicaInfo.check:type_name -> kiloraft.v1.ReplicaCheck
+	46,  // 36: kiloraft.v1.ReplicaInfo.snapshot_size:type_name -> kiloraft.v1.SnapshotSize
+	44,  // 37: kiloraft.v1.ReplicaInfo.hot_keys:type_name -> kiloraft.v1.HotKey
+	41,  // 38: kiloraft.v1.ReplicaInfo.old_parts:type_name -> kiloraft.v1.OldParts
+	40,  // 39: kiloraft.v1.ReplicaInfo.sweeps:type_name -> kiloraft.v1.Sweep
+	42,  // 40: kiloraft.v1.OldParts.oldest:type_name -> kiloraft.v1.HeldPart
+	43,  // 41: kiloraft.v1.OldParts.keys:type_name -> kiloraft.v1.BlockedKeys
+	51,  // 42: kiloraft.v1.HistoryResponse.timeline:type_name -> kiloraft.v1.Timeline
+	53,  // 43: kiloraft.v1.HistoryResponse.cluster:type_name -> kiloraft.v1.Series
+	50,  // 44: kiloraft.v1.HistoryResponse.events:type_name -> kiloraft.v1.ClusterEvent
+	61,  // 45: kiloraft.v1.ClusterEvent.shard_event:type_name -> kiloraft.v1.ShardEvent
+	123, // 46: kiloraft.v1.ClusterEvent.pin:type_name -> kiloraft.v1.Pin
+	52,  // 47: kiloraft.v1.Timeline.nodes:type_name -> kiloraft.v1.HistoryNode
+	53,  // 48: kiloraft.v1.HistoryNode.series:type_name -> kiloraft.v1.Series
+	56,  // 49: kiloraft.v1.CallersResponse.callers:type_name -> kiloraft.v1.CallerRow
+	51,  // 50: kiloraft.v1.HeatMapResponse.timeline:type_name -> kiloraft.v1.Timeline
+	59,  // 51: kiloraft.v1.HeatMapResponse.rows:type_name -> kiloraft.v1.HeatRow
+	60,  // 52: kiloraft.v1.HeatMapResponse.events:type_name -> kiloraft.v1.HeatEvent
+	61,  // 53: kiloraft.v1.HeatEvent.event:type_name -> kiloraft.v1.ShardEvent
+	54,  // 54: kiloraft.v1.NodeHistoryRequest.callers:type_name -> kiloraft.v1.CallersRequest
+	64,  // 55: kiloraft.v1.NodeHistoryResponse.steps:type_name -> kiloraft.v1.NodeStep
+	44,  // 56: kiloraft.v1.NodeHistoryResponse.keys:type_name -> kiloraft.v1.HotKey
+	61,  // 57: kiloraft.v1.NodeHistoryResponse.events:type_name -> kiloraft.v1.ShardEvent
+	63,  // 58: kiloraft.v1.NodeHistoryResponse.copies:type_name -> kiloraft.v1.NodeHistoryResponse
+	50,  // 59: kiloraft.v1.NodeHistoryResponse.cluster_events:type_name -> kiloraft.v1.ClusterEvent
+	55,  // 60: kiloraft.v1.NodeHistoryResponse.callers:type_name -> kiloraft.v1.CallersResponse
+	66,  // 61: kiloraft.v1.NodeStep.reads:type_name -> kiloraft.v1.Latencies
+	66,  // 62: kiloraft.v1.NodeStep.writes:type_name -> kiloraft.v1.Latencies
+	65,  // 63: kiloraft.v1.NodeStep.keys:type_name -> kiloraft.v1.StepKeys
+	66,  // 64: kiloraft.v1.NodeStep.client_reads:type_name -> kiloraft.v1.Latencies
+	66,  // 65: kiloraft.v1.NodeStep.client_writes:type_name -> kiloraft.v1.Latencies
+	67,  // 66: kiloraft.v1.LimitInfo.limit:type_name -> kiloraft.v1.Limit
+	69,  // 67: kiloraft.v1.LimitInfo.quota:type_name -> kiloraft.v1.QuotaUse
+	72,  // 68: kiloraft.v1.LimitInfo.rate:type_name -> kiloraft.v1.RateUse
+	68,  // 69: kiloraft.v1.ListLimitsResponse.limits:type_name -> kiloraft.v1.LimitInfo
+	67,  // 70: kiloraft.v1.SetLimitResponse.limit:type_name -> kiloraft.v1.Limit
+	67,  // 71: kiloraft.v1.SetLimitResponse.previous:type_name -> kiloraft.v1.Limit
+	67,  // 72: kiloraft.v1.RemoveLimitResponse.removed:type_name -> kiloraft.v1.Limit
+	67,  // 73: kiloraft.v1.ImportLimitsRequest.limits:type_name -> kiloraft.v1.Limit
+	67,  // 74: kiloraft.v1.ImportLimitsResponse.left_out:type_name -> kiloraft.v1.Limit
+	81,  // 75: kiloraft.v1.ListSettingsResponse.settings:type_name -> kiloraft.v1.Setting
+	81,  // 76: kiloraft.v1.SetSettingResponse.setting:type_name -> kiloraft.v1.Setting
+	88,  // 77: kiloraft.v1.UsageResponse.usage:type_name -> kiloraft.v1.PrefixUsage
+	88,  // 78: kiloraft.v1.PrefixUsage.children:type_name -> kiloraft.v1.PrefixUsage
+	92,  // 79: kiloraft.v1.InspectKeyResponse.versions:type_name -> kiloraft.v1.KeyVersion
+	42,  // 80: kiloraft.v1.InspectKeyResponse.parts:type_name -> kiloraft.v1.HeldPart
+	91,  // 81: kiloraft.v1.InspectKeyResponse.decisions:type_name -> kiloraft.v1.KeyDecision
+	95,  // 82: kiloraft.v1.TransferLeaderResponse.forecast:type_name -> kiloraft.v1.Forecast
+	96,  // 83: kiloraft.v1.Forecast.changes:type_name -> kiloraft.v1.ForecastChange
+	10,  // 84: kiloraft.v1.JoinResponse.nodes:type_name -> kiloraft.v1.NodeAddress
+	102, // 85: kiloraft.v1.NodeReportRequest.quotas:type_name -> kiloraft.v1.QuotaPoll
+	101, // 86: kiloraft.v1.NodeReportRequest.differences:type_name -> kiloraft.v1.Differences
+	100, // 87: kiloraft.v1.NodeReportRequest.filter:type_name -> kiloraft.v1.ShardFilter
+	196, // 88: kiloraft.v1.NodeReportRequest.snapshot_limits:type_name -> kiloraft.v1.NodeReportRequest.SnapshotLimitsEntry
+	103, // 89: kiloraft.v1.QuotaPoll.segments:type_name -> kiloraft.v1.QuotaSegment
+	28,  // 90: kiloraft.v1.NodeReportResponse.node:type_name -> kiloraft.v1.NodeInfo
+	39,  // 91: kiloraft.v1.NodeReportResponse.replicas:type_name -> kiloraft.v1.ReplicaInfo
+	108, // 92: kiloraft.v1.NodeReportResponse.placement:type_name -> kiloraft.v1.PlacementReport
+	107, // 93: kiloraft.v1.NodeReportResponse.slow_peers:type_name -> kiloraft.v1.SlowPeer
+	104, // 94: kiloraft.v1.NodeReportResponse.quota_tallies:type_name -> kiloraft.v1.QuotaTally
+	68,  // 95: kiloraft.v1.NodeReportResponse.quotas:type_name -> kiloraft.v1.LimitInfo
+	68,  // 96: kiloraft.v1.NodeReportResponse.rates:type_name -> kiloraft.v1.LimitInfo
+	106, // 97: kiloraft.v1.NodeReportResponse.round_trips:type_name -> kiloraft.v1.PeerRoundTrip
+	109, // 98: kiloraft.v1.PlacementReport.nodes:type_name -> kiloraft.v1.PlacementNode
+	110, // 99: kiloraft.v1.PlacementReport.shards:type_name -> kiloraft.v1.PlacementNote
+	110, // 100: kiloraft.v1.PlacementReport.operations:type_name -> kiloraft.v1.PlacementNote
+	125, // 101: kiloraft.v1.PlacementReport.pins:type_name -> kiloraft.v1.PinInfo
+	118, // 102: kiloraft.v1.OperationResponse.operation:type_name -> kiloraft.v1.Operation
+	95,  // 103: kiloraft.v1.OperationResponse.forecast:type_name -> kiloraft.v1.Forecast
+	118, // 104: kiloraft.v1.ListOperationsResponse.operations:type_name -> kiloraft.v1.Operation
+	118, // 105: kiloraft.v1.ScatterShardsResponse.operations:type_name -> kiloraft.v1.Operation
+	110, // 106: kiloraft.v1.ScatterShardsResponse.refused:type_name -> kiloraft.v1.PlacementNote
+	110, // 107: kiloraft.v1.ExplainPlacementResponse.shards:type_name -> kiloraft.v1.PlacementNote
+	125, // 108: kiloraft.v1.ExplainPlacementResponse.pins:type_name -> kiloraft.v1.PinInfo
+	123, // 109: kiloraft.v1.PinTolerance.pin:type_name -> kiloraft.v1.Pin
+	23,  // 110: kiloraft.v1.PinTolerance.may_fail:type_name -> kiloraft.v1.FaultTolerance
+	123, // 111: kiloraft.v1.PinInfo.pin:type_name -> kiloraft.v1.Pin
+	125, // 112: kiloraft.v1.ListPinsResponse.pins:type_name -> kiloraft.v1.PinInfo
+	123, // 113: kiloraft.v1.SetPinRequest.pin:type_name -> kiloraft.v1.Pin
+	123, // 114: kiloraft.v1.SetPinResponse.previous:type_name -> kiloraft.v1.Pin
+	95,  // 115: kiloraft.v1.SetPinResponse.forecast:type_name -> kiloraft.v1.Forecast
+	123, // 116: kiloraft.v1.RemovePinResponse.removed:type_name -> kiloraft.v1.Pin
+	123, // 117: kiloraft.v1.RemovePinResponse.enclosing:type_name -> kiloraft.v1.Pin
+	17,  // 118: kiloraft.v1.ChangeMembershipResponse.descriptor:type_name -> kiloraft.v1.Descriptor
+	136, // 119: kiloraft.v1.SplitShardResponse.splits:type_name -> kiloraft.v1.ShardSplit
+	17,  // 120: kiloraft.v1.ShardSplit.parent:type_name -> kiloraft.v1.Descriptor
+	17,  // 121: kiloraft.v1.ShardSplit.child:type_name -> kiloraft.v1.Descriptor
+	139, // 122: kiloraft.v1.PlanSplitResponse.parts:type_name -> kiloraft.v1.SplitPart
+	118, // 123: kiloraft.v1.MergePrefixResponse.operations:type_name -> kiloraft.v1.Operation
+	142, // 124: kiloraft.v1.MergePrefixResponse.staying:type_name -> kiloraft.v1.StayingBorder
+	118, // 125: kiloraft.v1.MergeShardsResponse.operation:type_name -> kiloraft.v1.Operation
+	95,  // 126: kiloraft.v1.MergeShardsResponse.forecast:type_name -> kiloraft.v1.Forecast
+	17,  // 127: kiloraft.v1.MergeShardsResponse.left:type_name -> kiloraft.v1.Descriptor
+	17,  // 128: kiloraft.v1.MergeShardsResponse.right:type_name -> kiloraft.v1.Descriptor
+	147, // 129: kiloraft.v1.UnsplitShardsResponse.borders:type_name -> kiloraft.v1.Border
+	16,  // 130: kiloraft.v1.PeerSplitShardRequest.epoch:type_name -> kiloraft.v1.Epoch
+	17,  // 131: kiloraft.v1.PeerSplitShardResponse.parent:type_name -> kiloraft.v1.Descriptor
+	17,  // 132: kiloraft.v1.PeerSplitShardResponse.children:type_name -> kiloraft.v1.Descriptor
+	156, // 133: kiloraft.v1.ListPrivilegesResponse.roles:type_name -> kiloraft.v1.RolePrivileges
+	161, // 134: kiloraft.v1.ExportLeasesResponse.leases:type_name -> kiloraft.v1.GrantedLease
+	161, // 135: kiloraft.v1.ImportLeasesRequest.leases:type_name -> kiloraft.v1.GrantedLease
+	167, // 136: kiloraft.v1.Backup.copy:type_name -> kiloraft.v1.FullCopy
+	166, // 137: kiloraft.v1.GetBackupResponse.backup:type_name -> kiloraft.v1.Backup
+	168, // 138: kiloraft.v1.GetBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
+	168, // 139: kiloraft.v1.UpdateBackupRequest.expected:type_name -> kiloraft.v1.BackupVersion
+	166, // 140: kiloraft.v1.UpdateBackupRequest.backup:type_name -> kiloraft.v1.Backup
+	166, // 141: kiloraft.v1.UpdateBackupResponse.backup:type_name -> kiloraft.v1.Backup
+	168, // 142: kiloraft.v1.UpdateBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
+	166, // 143: kiloraft.v1.StopBackupResponse.stopped:type_name -> kiloraft.v1.Backup
+	176, // 144: kiloraft.v1.Restore.progress:type_name -> kiloraft.v1.RestoreProgress
+	175, // 145: kiloraft.v1.BeginRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	175, // 146: kiloraft.v1.GetRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	176, // 147: kiloraft.v1.UpdateRestoreRequest.progress:type_name -> kiloraft.v1.RestoreProgress
+	175, // 148: kiloraft.v1.UpdateRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	185, // 149: kiloraft.v1.PutPrefixRestoreRequest.restore:type_name -> kiloraft.v1.PrefixRestore
+	185, // 150: kiloraft.v1.ListPrefixRestoresResponse.restores:type_name -> kiloraft.v1.PrefixRestore
+	185, // 151: kiloraft.v1.RemovePrefixRestoreRequest.replaced:type_name -> kiloraft.v1.PrefixRestore
+	185, // 152: kiloraft.v1.RemovePrefixRestoreResponse.removed:type_name -> kiloraft.v1.PrefixRestore
+	166, // 153: kiloraft.v1.BackupStatus.backup:type_name -> kiloraft.v1.Backup
+	175, // 154: kiloraft.v1.BackupStatus.restore:type_name -> kiloraft.v1.Restore
+	185, // 155: kiloraft.v1.BackupStatus.prefix_restores:type_name -> kiloraft.v1.PrefixRestore
+	6,   // 156: kiloraft.v1.Cluster.Info:input_type -> kiloraft.v1.InfoRequest
+	20,  // 157: kiloraft.v1.Cluster.Status:input_type -> kiloraft.v1.StatusRequest
+	26,  // 158: kiloraft.v1.Cluster.ListNodes:input_type -> kiloraft.v1.ListNodesRequest
+	36,  // 159: kiloraft.v1.Cluster.ListShards:input_type -> kiloraft.v1.ListShardsRequest
+	48,  // 160: kiloraft.v1.Cluster.History:input_type -> kiloraft.v1.HistoryRequest
+	57,  // 161: kiloraft.v1.Cluster.HeatMap:input_type -> kiloraft.v1.HeatMapRequest
+	79,  // 162: kiloraft.v1.Cluster.ListSettings:input_type -> kiloraft.v1.ListSettingsRequest
+	70,  // 163: kiloraft.v1.Cluster.ListLimits:input_type -> kiloraft.v1.ListLimitsRequest
+	89,  // 164: kiloraft.v1.Cluster.InspectKey:input_type -> kiloraft.v1.InspectKeyRequest
+	86,  // 165: kiloraft.v1.Cluster.Usage:input_type -> kiloraft.v1.UsageRequest
+	116, // 166: kiloraft.v1.Cluster.ListOperations:input_type -> kiloraft.v1.ListOperationsRequest
+	121, // 167: kiloraft.v1.Cluster.ExplainPlacement:input_type -> kiloraft.v1.ExplainPlacementRequest
+	126, // 168: kiloraft.v1.Cluster.ListPins:input_type -> kiloraft.v1.ListPinsRequest
+	54,  // 169: kiloraft.v1.Diagnosis.Callers:input_type -> kiloraft.v1.CallersRequest
+	137, // 170: kiloraft.v1.Diagnosis.PlanSplit:input_type -> kiloraft.v1.PlanSplitRequest
+	154, // 171: kiloraft.v1.Diagnosis.ListPrivileges:input_type -> kiloraft.v1.ListPrivilegesRequest
+	12,  // 172: kiloraft.v1.Admin.Init:input_type -> kiloraft.v1.InitRequest
+	93,  // 173: kiloraft.v1.Admin.TransferLeader:input_type -> kiloraft.v1.TransferLeaderRequest
+	82,  // 174: kiloraft.v1.Admin.SetSetting:input_type -> kiloraft.v1.SetSettingRequest
+	73,  // 175: kiloraft.v1.Admin.SetLimit:input_type -> kiloraft.v1.SetLimitRequest
+	75,  // 176: kiloraft.v1.Admin.RemoveLimit:input_type -> kiloraft.v1.RemoveLimitRequest
+	128, // 177: kiloraft.v1.Admin.SetPin:input_type -> kiloraft.v1.SetPinRequest
+	130, // 178: kiloraft.v1.Admin.RemovePin:input_type -> kiloraft.v1.RemovePinRequest
+	111, // 179: kiloraft.v1.Admin.ChangeReplicas:input_type -> kiloraft.v1.ChangeReplicasRequest
+	112, // 180: kiloraft.v1.Admin.DrainNode:input_type -> kiloraft.v1.DrainNodeRequest
+	113, // 181: kiloraft.v1.Admin.DecommissionNode:input_type -> kiloraft.v1.DecommissionNodeRequest
+	114, // 182: kiloraft.v1.Admin.CancelOperation:input_type -> kiloraft.v1.CancelOperationRequest
+	119, // 183: kiloraft.v1.Admin.ScatterShards:input_type -> kiloraft.v1.ScatterShardsRequest
+	140, // 184: kiloraft.v1.Admin.ScatterPrefix:input_type -> kiloraft.v1.PrefixRequest
+	84,  // 185: kiloraft.v1.Admin.CheckShard:input_type -> kiloraft.v1.CheckShardRequest
+	134, // 186: kiloraft.v1.Admin.SplitShard:input_type -> kiloraft.v1.SplitShardRequest
+	143, // 187: kiloraft.v1.Admin.MergeShards:input_type -> kiloraft.v1.MergeShardsRequest
+	140, // 188: kiloraft.v1.Admin.MergePrefix:input_type -> kiloraft.v1.PrefixRequest
+	145, // 189: kiloraft.v1.Admin.UnsplitShards:input_type -> kiloraft.v1.UnsplitShardsRequest
+	24,  // 190: kiloraft.v1.Admin.AdvanceRevision:input_type -> kiloraft.v1.AdvanceRevisionRequest
+	14,  // 191: kiloraft.v1.Admin.FinalizeUpgrade:input_type -> kiloraft.v1.FinalizeUpgradeRequest
+	152, // 192: kiloraft.v1.Admin.GrantPrivilege:input_type -> kiloraft.v1.PrivilegeRequest
+	152, // 193: kiloraft.v1.Admin.RevokePrivilege:input_type -> kiloraft.v1.PrivilegeRequest
+	157, // 194: kiloraft.v1.Admin.ExportPolicy:input_type -> kiloraft.v1.ExportPolicyRequest
+	162, // 195: kiloraft.v1.Admin.ExportLeases:input_type -> kiloraft.v1.ExportLeasesRequest
+	169, // 196: kiloraft.v1.Admin.GetBackup:input_type -> kiloraft.v1.GetBackupRequest
+	171, // 197: kiloraft.v1.Admin.UpdateBackup:input_type -> kiloraft.v1.UpdateBackupRequest
+	173, // 198: kiloraft.v1.Admin.StopBackup:input_type -> kiloraft.v1.StopBackupRequest
+	177, // 199: kiloraft.v1.Admin.BeginRestore:input_type -> kiloraft.v1.BeginRestoreRequest
+	179, // 200: kiloraft.v1.Admin.GetRestore:input_type -> kiloraft.v1.GetRestoreRequest
+	181, // 201: kiloraft.v1.Admin.UpdateRestore:input_type -> kiloraft.v1.UpdateRestoreRequest
+	164, // 202: kiloraft.v1.Admin.ImportLeases:input_type -> kiloraft.v1.ImportLeasesRequest
+	159, // 203: kiloraft.v1.Admin.ImportPolicy:input_type -> kiloraft.v1.ImportPolicyRequest
+	77,  // 204: kiloraft.v1.Admin.ImportLimits:input_type -> kiloraft.v1.ImportLimitsRequest
+	183, // 205: kiloraft.v1.Admin.EndRestore:input_type -> kiloraft.v1.EndRestoreRequest
+	186, // 206: kiloraft.v1.Admin.PutPrefixRestore:input_type -> kiloraft.v1.PutPrefixRestoreRequest
+	188, // 207: kiloraft.v1.Admin.ListPrefixRestores:input_type -> kiloraft.v1.ListPrefixRestoresRequest
+	190, // 208: kiloraft.v1.Admin.RemovePrefixRestore:input_type -> kiloraft.v1.RemovePrefixRestoreRequest
+	97,  // 209: kiloraft.v1.Peer.Join:input_type -> kiloraft.v1.JoinRequest
+	99,  // 210: kiloraft.v1.Peer.NodeReport:input_type -> kiloraft.v1.NodeReportRequest
+	62,  // 211: kiloraft.v1.Peer.NodeHistory:input_type -> kiloraft.v1.NodeHistoryRequest
+	132, // 212: kiloraft.v1.Peer.ChangeMembership:input_type -> kiloraft.v1.ChangeMembershipRequest
+	148, // 213: kiloraft.v1.Peer.SplitShard:input_type -> kiloraft.v1.PeerSplitShardRequest
+	150, // 214: kiloraft.v1.Peer.TransferShard:input_type -> kiloraft.v1.TransferShardRequest
+	2,   // 215: kiloraft.v1.Peer.RefreshPolicy:input_type -> kiloraft.v1.RefreshPolicyRequest
+	4,   // 216: kiloraft.v1.Peer.RefreshLimits:input_type -> kiloraft.v1.RefreshLimitsRequest
+	0,   // 217: kiloraft.v1.Debug.Capture:input_type -> kiloraft.v1.CaptureRequest
+	8,   // 218: kiloraft.v1.Cluster.Info:output_type -> kiloraft.v1.InfoResponse
+	21,  // 219: kiloraft.v1.Cluster.Status:output_type -> kiloraft.v1.StatusResponse
+	27,  // 220: kiloraft.v1.Cluster.ListNodes:output_type -> kiloraft.v1.ListNodesResponse
+	37,  // 221: kiloraft.v1.Cluster.ListShards:output_type -> kiloraft.v1.ListShardsResponse
+	49,  // 222: kiloraft.v1.Cluster.History:output_type -> kiloraft.v1.HistoryResponse
+	58,  // 223: kiloraft.v1.Cluster.HeatMap:output_type -> kiloraft.v1.HeatMapResponse
+	80,  // 224: kiloraft.v1.Cluster.ListSettings:output_type -> kiloraft.v1.ListSettingsResponse
+	71,  // 225: kiloraft.v1.Cluster.ListLimits:output_type -> kiloraft.v1.ListLimitsResponse
+	90,  // 226: kiloraft.v1.Cluster.InspectKey:output_type -> kiloraft.v1.InspectKeyResponse
+	87,  // 227: kiloraft.v1.Cluster.Usage:output_type -> kiloraft.v1.UsageResponse
+	117, // 228: kiloraft.v1.Cluster.ListOperations:output_type -> kiloraft.v1.ListOperationsResponse
+	122, // 229: kiloraft.v1.Cluster.ExplainPlacement:output_type -> kiloraft.v1.ExplainPlacementResponse
+	127, // 230: kiloraft.v1.Cluster.ListPins:output_type -> kiloraft.v1.ListPinsResponse
+	55,  // 231: kiloraft.v1.Diagnosis.Callers:output_type -> kiloraft.v1.CallersResponse
+	138, // 232: kiloraft.v1.Diagnosis.PlanSplit:output_type -> kiloraft.v1.PlanSplitResponse
+	155, // 233: kiloraft.v1.Diagnosis.ListPrivileges:output_type -> kiloraft.v1.ListPrivilegesResponse
+	13,  // 234: kiloraft.v1.Admin.Init:output_type -> kiloraft.v1.InitResponse
+	94,  // 235: kiloraft.v1.Admin.TransferLeader:output_type -> kiloraft.v1.TransferLeaderResponse
+	83,  // 236: kiloraft.v1.Admin.SetSetting:output_type -> kiloraft.v1.SetSettingResponse
+	74,  // 237: kiloraft.v1.Admin.SetLimit:output_type -> kiloraft.v1.SetLimitResponse
+	76,  // 238: kiloraft.v1.Admin.RemoveLimit:output_type -> kiloraft.v1.RemoveLimitResponse
+	129, // 239: kiloraft.v1.Admin.SetPin:output_type -> kiloraft.v1.SetPinResponse
+	131, // 240: kiloraft.v1.Admin.RemovePin:output_type -> kiloraft.v1.RemovePinResponse
+	115, // 241: kiloraft.v1.Admin.ChangeReplicas:output_type -> kiloraft.v1.OperationResponse
+	115, // 242: kiloraft.v1.Admin.DrainNode:output_type -> kiloraft.v1.OperationResponse
+	115, // 243: kiloraft.v1.Admin.DecommissionNode:output_type -> kiloraft.v1.OperationResponse
+	115, // 244: kiloraft.v1.Admin.CancelOperation:output_type -> kiloraft.v1.OperationResponse
+	120, // 245: kiloraft.v1.Admin.ScatterShards:output_type -> kiloraft.v1.ScatterShardsResponse
+	120, // 246: kiloraft.v1.Admin.ScatterPrefix:output_type -> kiloraft.v1.ScatterShardsResponse
+	85,  // 247: kiloraft.v1.Admin.CheckShard:output_type -> kiloraft.v1.CheckShardResponse
+	135, // 248: kiloraft.v1.Admin.SplitShard:output_type -> kiloraft.v1.SplitShardResponse
+	144, // 249: kiloraft.v1.Admin.MergeShards:output_type -> kiloraft.v1.MergeShardsResponse
+	141, // 250: kiloraft.v1.Admin.MergePrefix:output_type -> kiloraft.v1.MergePrefixResponse
+	146, // 251: kiloraft.v1.Admin.UnsplitShards:output_type -> kiloraft.v1.UnsplitShardsResponse
+	25,  // 252: kiloraft.v1.Admin.AdvanceRevision:output_type -> kiloraft.v1.AdvanceRevisionResponse
+	15,  // 253: kiloraft.v1.Admin.FinalizeUpgrade:output_type -> kiloraft.v1.FinalizeUpgradeResponse
+	153, // 254: kiloraft.v1.Admin.GrantPrivilege:output_type -> kiloraft.v1.PrivilegeResponse
+	153, // 255: kiloraft.v1.Admin.RevokePrivilege:output_type -> kiloraft.v1.PrivilegeResponse
+	158, // 256: kiloraft.v1.Admin.ExportPolicy:output_type -> kiloraft.v1.ExportPolicyResponse
+	163, // 257: kiloraft.v1.Admin.ExportLeases:output_type -> kiloraft.v1.ExportLeasesResponse
+	170, // 258: kiloraft.v1.Admin.GetBackup:output_type -> kiloraft.v1.GetBackupResponse
+	172, // 259: kiloraft.v1.Admin.UpdateBackup:output_type -> kiloraft.v1.UpdateBackupResponse
+	174, // 260: kiloraft.v1.Admin.StopBackup:output_type -> kiloraft.v1.StopBackupResponse
+	178, // 261: kiloraft.v1.Admin.BeginRestore:output_type -> kiloraft.v1.BeginRestoreResponse
+	180, // 262: kiloraft.v1.Admin.GetRestore:output_type -> kiloraft.v1.GetRestoreResponse
+	182, // 263: kiloraft.v1.Admin.UpdateRestore:output_type -> kiloraft.v1.UpdateRestoreResponse
+	165, // 264: kiloraft.v1.Admin.ImportLeases:output_type -> kiloraft.v1.ImportLeasesResponse
+	160, // 265: kiloraft.v1.Admin.ImportPolicy:output_type -> kiloraft.v1.ImportPolicyResponse
+	78,  // 266: kiloraft.v1.Admin.ImportLimits:output_type -> kiloraft.v1.ImportLimitsResponse
+	184, // 267: kiloraft.v1.Admin.EndRestore:output_type -> kiloraft.v1.EndRestoreResponse
+	187, // 268: kiloraft.v1.Admin.PutPrefixRestore:output_type -> kiloraft.v1.PutPrefixRestoreResponse
+	189, // 269: kiloraft.v1.Admin.ListPrefixRestores:output_type -> kiloraft.v1.ListPrefixRestoresResponse
+	191, // 270: kiloraft.v1.Admin.RemovePrefixRestore:output_type -> kiloraft.v1.RemovePrefixRestoreResponse
+	98,  // 271: kiloraft.v1.Peer.Join:output_type -> kiloraft.v1.JoinResponse
+	105, // 272: kiloraft.v1.Peer.NodeReport:output_type -> kiloraft.v1.NodeReportResponse
+	63,  // 273: kiloraft.v1.Peer.NodeHistory:output_type -> kiloraft.v1.NodeHistoryResponse
+	133, // 274: kiloraft.v1.Peer.ChangeMembership:output_type -> kiloraft.v1.ChangeMembershipResponse
+	149, // 275: kiloraft.v1.Peer.SplitShard:output_type -> kiloraft.v1.PeerSplitShardResponse
+	151, // 276: kiloraft.v1.Peer.TransferShard:output_type -> kiloraft.v1.TransferShardResponse
+	3,   // 277: kiloraft.v1.Peer.RefreshPolicy:output_type -> kiloraft.v1.RefreshPolicyResponse
+	5,   // 278: kiloraft.v1.Peer.RefreshLimits:output_type -> kiloraft.v1.RefreshLimitsResponse
+	1,   // 279: kiloraft.v1.Debug.Capture:output_type -> kiloraft.v1.CaptureResponse
+	218, // [218:280] is the sub-list for method output_type
+	156, // [156:218] is the sub-list for method input_type
+	156, // [156:156] is the sub-list for extension type_name
+	156, // [156:156] is the sub-list for extension extendee
+	0,   // [0:156] is the sub-list for field type_name
 }
 
 func init() { file_api_kiloraft_proto_init() }

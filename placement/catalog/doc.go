@@ -1,7 +1,7 @@
 // Package catalog reads and writes the records of the meta shard: the nodes of the cluster,
 // their states and URLs, etcd's members, the directory of shards, the operations on shards that operators requested, the
 // counters that IDs come from, the cluster version, the settings with their types and bounds, the users
-// and roles, the limits, the pins, the events of shards, and the state of the backup and of restores.
+// and roles, the limits, the pins, the events, and the state of the backup and of restores.
 // A caller gives New a KV that routes commands to the meta shard.
 //
 // The records are ordinary records of an ordinary shard, without versions. The directory is an
@@ -14,7 +14,7 @@
 //
 //   - A caller may repeat any method, whatever its outcome was. Records only move forward: a
 //     node's to higher incarnations, a directory record's to newer epochs and terms. A setting has
-//     the value of its last writer. ChangePolicy and StoreEvents are the exceptions: each call is a
+//     the value of its last writer. ChangePolicy and EventRing.Store are the exceptions: each call is a
 //     change of its own.
 //   - An ID is never allocated twice, not even if the answer was lost.
 //   - A record changes only by compare-and-put with the value that the change was made from. A
@@ -30,7 +30,8 @@
 //     cluster that has only ever had one site has no such record. The setting itself uses the ordinary format, with up
 //     to 1,024 bytes of text.
 //   - "events/N" (version 15) is one of 512 records with a batch of splits, merges and moves. The counter "id/events"
-//     numbers the batches (events.go).
+//     numbers the batches (event_ring.go). "cluster-events/N" and "id/cluster-events" (version 16) are the same for the
+//     events of nodes and pins (events.go).
 //   - The "policy" record has format 2 from the first change of users or roles under version 16 on. It then has the
 //     last changes, and "policy-history/N" is one of 512 records with a batch of earlier ones (policy_history.go).
 //   - The "roster" record (version 8) stores each member's ID, role, name, URLs and takeover step, and the token of the

@@ -1,102 +1,84 @@
 package catalog
 
-// The events of shards are a ring of records, of cluster version 15. A counter numbers the batches, and batch n
-// replaces record n mod eventRecords. So writers do not contend for a record, and nobody has to delete old ones.
-// Backups leave the ring out.
-
 import (
-	"cmp"
-	"encoding/binary"
-	"slices"
+	"fmt"
 
 	"github.com/kiloraft/kiloraft/internal/codec"
+	"github.com/kiloraft/kiloraft/placement/pins"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/shardevent"
 )
 
-const (
-	// The ring takes at most 1 MiB. It has at least 512 events, and about 30,000 after a burst with short keys.
-	eventRecords       = 512
-	eventBatchBytesMax = 2 << 10
+// ShardEvents has the splits, merges and moves, from cluster version 15 on.
+var ShardEvents = &EventRing[shardevent.Event]{name: "events", subject: "events of shards",
+	appendEvent: shardevent.Append, decodeEvents: shardevent.Decode,
+	stamp: func(e *shardevent.Event, unix uint64) { e.Unix = unix }}
 
-	eventCounter = "id/events"
-	eventPrefix  = string(rune(shard.SystemKeyspace)) + "events/"
-	eventsFormat = 1
-)
+// ClusterEvents has the events of nodes and pins, from cluster version 16 on. They have a ring of their own, because
+// the thousands of moves that follow a node's death would replace their cause.
+var ClusterEvents = &EventRing[ClusterEvent]{name: "cluster-events", subject: "events of nodes and pins",
+	appendEvent: appendClusterEvent, decodeEvents: decodeClusterEvents,
+	stamp: func(e *ClusterEvent, unix uint64) { e.Unix = unix }}
 
-func eventsKey(record uint64) []byte {
-	return binary.BigEndian.AppendUint16([]byte(eventPrefix), uint16(record))
-}
-
-// eventBatch is a record of the ring.
-type eventBatch struct {
-	number uint64
-	events []shardevent.Event
-}
-
-func encodeEventBatch(batch eventBatch) []byte {
-	b := codec.AppendUvarints([]byte{eventsFormat}, batch.number)
-	for i := range batch.events {
-		b = shardevent.Append(b, &batch.events[i])
-	}
-	return b
-}
-
-func decodeEventBatch(value []byte) (batch eventBatch, err error) {
-	if value == nil {
-		return eventBatch{}, nil
-	}
-	r := codec.NewReader(value)
-	r.Format(eventsFormat)
-	batch.number = r.Uvarint()
-	batch.events, err = shardevent.Decode(r.Rest())
-	return batch, cmp.Or(r.Done(), err)
-}
-
-// FirstEventBatch returns as many events as one call of StoreEvents may have.
-func FirstEventBatch(events []shardevent.Event) []shardevent.Event {
-	var encoded []byte
-	for i := range events {
-		if encoded = shardevent.Append(encoded, &events[i]); len(encoded) > eventBatchBytesMax {
-			return events[:i]
-		}
-	}
-	return events
-}
-
-// StoreEvents stores a batch of events with two writes. A caller that repeats it may store them twice.
-func (c *Catalog) StoreEvents(events []shardevent.Event, done func(error)) {
-	c.allocate(eventCounter, "a record for events", func(number uint64, err error) {
-		if err != nil {
-			done(err)
-			return
-		}
-		changeRecord(c, "storing the events of shards", eventsKey(number%eventRecords), decodeEventBatch,
-			func(old eventBatch) ([]byte, error) {
-				if old.number >= number {
-					return nil, nil
-				}
-				return encodeEventBatch(eventBatch{number, events}), nil
-			}, func(_ eventBatch, err error) { done(err) })
-	})
-}
-
-// StoredEvents are the events that the meta shard has.
-type StoredEvents struct {
-	Events    []shardevent.Event // in the order in which they were stored; some may be there twice
-	Truncated bool               // older ones were replaced
-}
+// StoredEvents are the events of shards that the meta shard has.
+type StoredEvents = Stored[shardevent.Event]
 
 // ListEvents lists the events of shards.
-func (c *Catalog) ListEvents(done func(StoredEvents, error)) {
-	span := shard.Span{Start: eventsKey(0), End: eventsKey(eventRecords)}
-	decode := func(r shard.Row) (eventBatch, error) { return decodeEventBatch(r.Value) }
-	list(c, "listing the events of shards", span, decode, func(batches []eventBatch, err error) {
-		slices.SortFunc(batches, func(a, b eventBatch) int { return cmp.Compare(a.number, b.number) })
-		var stored StoredEvents
-		for _, batch := range batches {
-			stored.Events, stored.Truncated = append(stored.Events, batch.events...), batch.number > eventRecords
+func (c *Catalog) ListEvents(done func(StoredEvents, error)) { ShardEvents.list(c, done) }
+
+// ListClusterEvents lists the events of nodes and pins.
+func (c *Catalog) ListClusterEvents(done func(Stored[ClusterEvent], error)) {
+	ClusterEvents.list(c, done)
+}
+
+// ClusterEventKind says what has happened to a node or a pin. The words are stored.
+type ClusterEventKind string
+
+// The kinds of events of nodes and pins.
+const (
+	EventStarted  ClusterEventKind = "started"
+	EventDead     ClusterEventKind = "dead"
+	EventState    ClusterEventKind = "state"
+	EventPinned   ClusterEventKind = "pinned"
+	EventUnpinned ClusterEventKind = "unpinned"
+)
+
+// ClusterEvent is a change of a node or a pin. Nothing decides anything by it.
+type ClusterEvent struct {
+	Unix        uint64 // in seconds, by the clock of the node that has recorded it
+	Kind        ClusterEventKind
+	Node        shard.NodeID
+	Incarnation uint64          // of EventStarted
+	State       shard.NodeState // of EventState: the new one
+	Pin         *pins.Pin       // of EventPinned and EventUnpinned; it passes Pin.Check
+}
+
+func appendClusterEvent(b []byte, e *ClusterEvent) []byte {
+	var set *pins.Set
+	if e.Pin != nil {
+		set, _ = pins.NewSet(e.Pin) // it is valid
+	}
+	b = codec.AppendUvarints(codec.AppendBytes(b, e.Kind), e.Unix, uint64(e.Node), e.Incarnation)
+	return codec.AppendBytes(append(b, byte(e.State)), pins.AppendSet(nil, set))
+}
+
+func decodeClusterEvents(b []byte) (events []ClusterEvent, err error) {
+	r := codec.NewReader(b)
+	for r.Len() > 0 && r.Err() == nil {
+		e := ClusterEvent{Kind: ClusterEventKind(r.Bytes()), Unix: r.Uvarint(), Node: shard.NodeID(r.Uvarint()),
+			Incarnation: r.Uvarint(), State: shard.NodeState(r.Byte())}
+		ofPins := codec.NewReader(r.Bytes())
+		all := pins.ReadSet(&ofPins).All()
+		if r.Err() == nil && (ofPins.Done() != nil || len(all) > 1 || !e.State.Valid()) {
+			r.Fail("an event has an invalid pin or state")
 		}
-		done(stored, err)
-	})
+		if len(all) > 0 {
+			e.Pin = all[0]
+		}
+		events = append(events, e)
+	}
+	if err := r.Done(); err != nil {
+		return nil, fmt.Errorf("the events of nodes and pins: %w", err)
+	}
+	return events, nil
 }

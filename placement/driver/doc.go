@@ -57,7 +57,8 @@
 //
 // A DirectoryUpdater works on every node. It writes the descriptors and terms of the shards that
 // the node leads to the directory. An EventWriter beside it stores their splits, merges and moves, which the
-// directory's records do not show: these lack the shard that a split came from, and are replaced.
+// directory's records do not show: these lack the shard that a split came from, and are replaced. A second one stores
+// the node's starts, and the changes of nodes and pins that a driver reports (events.go).
 //
 // # Merges
 //

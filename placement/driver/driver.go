@@ -9,6 +9,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/internal/require"
 	"github.com/kiloraft/kiloraft/placement"
+	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/placement/crossing"
 	"github.com/kiloraft/kiloraft/placement/pins"
 	"github.com/kiloraft/kiloraft/shard"
@@ -45,6 +46,8 @@ type Config struct {
 	Logger    *slog.Logger // nil: none
 	// UnixNow returns the Unix time in seconds, for records that operators read.
 	UnixNow func() uint64
+	// Report takes an event of a node or a pin, without a time. It does not block.
+	Report func(catalog.ClusterEvent)
 }
 
 // Tuning has the settings that placement follows. While it has its zero value no node is declared
@@ -85,6 +88,7 @@ type Driver struct {
 	limits        placement.Limits
 	log           *throttledLog
 	unixNow       func() uint64
+	report        func(catalog.ClusterEvent)
 	summary       atomic.Pointer[Summary]
 
 	mergesDone, mergesFailed atomic.Uint64
@@ -165,6 +169,7 @@ func New(cfg Config) *Driver {
 		limits:        cfg.Limits,
 		log:           newThrottledLog(cfg.Logger, cfg.Env),
 		unixNow:       cfg.UnixNow,
+		report:        cfg.Report,
 		homeRecord:    cfg.Home,
 		crossingStore: cfg.Crossings,
 	}
@@ -314,6 +319,7 @@ func (d *Driver) decide() {
 			s.UpReplicated = false
 		}
 	}
+	d.reportDeaths(now)
 	d.removeEmptyNodes(now)
 	d.advanceRoster()
 	d.publishSummary(v.Shards, now)

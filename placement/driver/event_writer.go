@@ -11,7 +11,6 @@ import (
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/internal/require"
 	"github.com/kiloraft/kiloraft/placement/catalog"
-	"github.com/kiloraft/kiloraft/shard/shardevent"
 )
 
 const (
@@ -25,27 +24,22 @@ const (
 	eventRetryPause = 5 * time.Second
 )
 
-// EventStore has the events of shards. A catalog.Catalog implements it.
-type EventStore interface {
-	StoreEvents(events []shardevent.Event, done func(error))
-}
-
 // EventWriterConfig configures an EventWriter.
-type EventWriterConfig struct {
-	Env   env.Env
-	Queue env.Queue
-	Store EventStore
+type EventWriterConfig[E any] struct {
+	Env     env.Env
+	Queue   env.Queue
+	Catalog *catalog.Catalog
+	Ring    *catalog.EventRing[E]
 	// MayStore reports whether the cluster's version has the events' records.
 	MayStore func() bool
 	UnixNow  func() uint64
 	Logger   *slog.Logger // nil: none
 }
 
-// EventWriter stores the events of the shards that this node leads, one batch at a time. No split, merge or move waits
-// for it, so the events of a node's last moments are lost if it crashes. Its methods never block and are safe for
-// concurrent use.
-type EventWriter struct {
-	cfg EventWriterConfig
+// EventWriter stores a node's events in a ring, one batch at a time. No change waits for it, so the events of a node's
+// last moments are lost if it crashes. Its methods never block and are safe for concurrent use.
+type EventWriter[E any] struct {
+	cfg EventWriterConfig[E]
 
 	// Only steps on the queue use these.
 	log            *throttledLog
@@ -53,23 +47,23 @@ type EventWriter struct {
 
 	mu struct {
 		sync.Mutex
-		unstored []shardevent.Event // the oldest first; with the batch that is in flight
-		removed  int                // from the front of unstored, since the start
-		writing  bool               // write is scheduled, or a batch is in flight
+		unstored []E  // the oldest first; with the batch that is in flight
+		removed  int  // from the front of unstored, since the start
+		writing  bool // write is scheduled, or a batch is in flight
 		closed   bool
 	}
 }
 
 // NewEventWriter returns the writer of a node.
-func NewEventWriter(cfg EventWriterConfig) *EventWriter {
+func NewEventWriter[E any](cfg EventWriterConfig[E]) *EventWriter[E] {
 	require.Fields(cfg, "Logger")
-	return &EventWriter{cfg: cfg, log: newThrottledLog(cfg.Logger, cfg.Env),
+	return &EventWriter[E]{cfg: cfg, log: newThrottledLog(cfg.Logger, cfg.Env),
 		partialBatches: rate.NewLimiter(rate.Every(partialBatchInterval), partialBatchBurst)}
 }
 
 // Add takes an event that has happened now.
-func (w *EventWriter) Add(e shardevent.Event) {
-	e.Unix = w.cfg.UnixNow()
+func (w *EventWriter[E]) Add(e E) {
+	w.cfg.Ring.Stamp(&e, w.cfg.UnixNow())
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.mu.unstored = append(w.mu.unstored, e)
@@ -81,34 +75,34 @@ func (w *EventWriter) Add(e shardevent.Event) {
 }
 
 // Unstored returns the events that the meta shard may not have yet, the oldest first.
-func (w *EventWriter) Unstored() []shardevent.Event {
+func (w *EventWriter[E]) Unstored() []E {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return slices.Clone(w.mu.unstored)
 }
 
 // Close stops the writes.
-func (w *EventWriter) Close() {
+func (w *EventWriter[E]) Close() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.mu.closed = true
 }
 
 // remove removes the oldest events, if count is above 0. The caller holds mu.
-func (w *EventWriter) remove(count int) {
+func (w *EventWriter[E]) remove(count int) {
 	if count > 0 {
 		w.mu.unstored, w.mu.removed = w.mu.unstored[count:], w.mu.removed+count
 	}
 }
 
-func (w *EventWriter) writeAfter(pause time.Duration) {
+func (w *EventWriter[E]) writeAfter(pause time.Duration) {
 	w.cfg.Env.AfterFunc(pause, w.cfg.Queue, w.write)
 }
 
 // write stores the next batch, or arranges for that.
-func (w *EventWriter) write() {
+func (w *EventWriter[E]) write() {
 	w.mu.Lock()
-	batch := catalog.FirstEventBatch(w.mu.unstored)
+	batch := w.cfg.Ring.FirstBatch(w.mu.unstored)
 	partial, end := len(batch) == len(w.mu.unstored), w.mu.removed+len(batch)
 	if len(batch) == 0 || w.mu.closed {
 		w.mu.unstored, w.mu.writing = nil, false
@@ -127,13 +121,13 @@ func (w *EventWriter) write() {
 			return
 		}
 	}
-	w.cfg.Store.StoreEvents(batch, func(err error) { w.cfg.Queue.Submit(func() { w.written(end, err) }) })
+	w.cfg.Ring.Store(w.cfg.Catalog, batch, func(err error) { w.cfg.Queue.Submit(func() { w.written(end, err) }) })
 }
 
 // written processes the end of a batch. end is the number of events up to its last one, since the start.
-func (w *EventWriter) written(end int, err error) {
+func (w *EventWriter[E]) written(end int, err error) {
 	if err != nil {
-		w.log.warn("failed to store the events of shards; retrying", "err", err)
+		w.log.warn("failed to store events; retrying", "err", err)
 		w.writeAfter(eventRetryPause)
 		return
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 type writerTest struct {
-	*EventWriter
+	*EventWriter[shardevent.Event]
 	t        *testing.T
 	env      *envtest.Env
 	kv       *fake.KV
@@ -27,7 +27,8 @@ func newWriterTest(t *testing.T) *writerTest {
 	queue := f.env.NewQueue("node")
 	f.kv = fake.NewKV(f.env, 4*time.Millisecond)
 	f.catalog = catalog.New(f.kv, f.env, queue)
-	f.EventWriter = NewEventWriter(EventWriterConfig{Env: f.env, Queue: queue, Store: f.catalog,
+	f.EventWriter = NewEventWriter(EventWriterConfig[shardevent.Event]{Env: f.env, Queue: queue,
+		Catalog: f.catalog, Ring: catalog.ShardEvents,
 		MayStore: func() bool { return f.mayStore }, UnixNow: func() uint64 { return 1.8e9 }})
 	return f
 }

@@ -79,6 +79,7 @@ func (d *Driver) readRecordsFrom(source PolledRecords) {
 				source.ReadPins(func(set *pins.Set, pinsErr error) {
 					d.readOnce(run, func(err error) {
 						end(func() bool {
+							d.reportChanges(nodes, set)
 							changed := d.updateNodes(nodes)
 							changed = d.roster.update(roster) || changed
 							changed = d.updatePins(set) || changed

@@ -11,6 +11,9 @@ import (
 // shardStatusMax bounds the shards that a summary describes.
 const shardStatusMax = 1000
 
+// shardsNamedMax bounds NodeSummary.ShardsWithoutQuorum.
+const shardsNamedMax = 5
+
 // Summary is what a driver knows and does, for operators. It never changes once it is published.
 type Summary struct {
 	Term   uint64 // of the meta shard's leadership
@@ -43,6 +46,10 @@ type NodeSummary struct {
 	Replicas int // by the shards' descriptors
 	// Unplaceable is the number of its voters that no other node can take.
 	Unplaceable int
+	// WithoutQuorum is the number of its replicas whose shards have lost quorum, if it is not live.
+	// ShardsWithoutQuorum has the first few of these shards.
+	WithoutQuorum       int
+	ShardsWithoutQuorum []shard.ID
 	// Waiting is what the first shard needs that keeps the node from being drained or
 	// decommissioned, or that cannot replace its voter on the dead node; "": no shard does.
 	Waiting string
@@ -92,10 +99,7 @@ func (d *Driver) publishSummary(shards []*placement.Shard, now time.Duration) {
 		unplaceable := d.plan.IsUnplaceable(&s.Descriptor)
 		for _, r := range s.Descriptor.Replicas {
 			if i, ok := index[r.Node]; ok {
-				summary.Nodes[i].Replicas++
-				if unplaceable && r.Role == shard.Voter && !d.nodes.byID[r.Node].record.Shrink {
-					summary.Nodes[i].Unplaceable++
-				}
+				d.countReplica(&summary.Nodes[i], s, r, unplaceable)
 			}
 		}
 		text := d.explain(s, d.plan)
@@ -125,6 +129,22 @@ func (d *Driver) publishSummary(shards []*placement.Shard, now time.Duration) {
 		summary.Operations = append(summary.Operations, OperationStatus{op.record.ID, text})
 	}
 	d.summary.Store(summary)
+}
+
+// countReplica counts a replica on a node. unplaceable is Plan.IsUnplaceable of its shard.
+func (d *Driver) countReplica(n *NodeSummary, s *shardState, r shard.Replica, unplaceable bool) {
+	n.Replicas++
+	if !n.Live && n.State != shard.Decommissioning { // for a decommission, Waiting names the pin
+		unplaceable = unplaceable || d.plan.PinLeavesNoNode(&s.Shard)
+	}
+	if unplaceable && r.Role == shard.Voter && !d.nodes.byID[r.Node].record.Shrink {
+		n.Unplaceable++
+	}
+	if !n.Live && d.plan.HasLostQuorum(&s.Descriptor) {
+		if n.WithoutQuorum++; n.WithoutQuorum <= shardsNamedMax {
+			n.ShardsWithoutQuorum = append(n.ShardsWithoutQuorum, s.Descriptor.ID)
+		}
+	}
 }
 
 // reportedState returns a node's state for the summary. Operators stop a draining node when it has no leaders. An older

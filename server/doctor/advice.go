@@ -25,7 +25,7 @@ var startAdvice = advice{
 	addNodes: "start it with an empty store and --join",
 	recoverQuorum: "if addresses have changed, start all nodes with --join; " +
 		"if disks are permanently lost, see `kiloraft debug recover --help`",
-	renewCertificate: "create a new one in the same directory (`kiloraft cert create-node`)",
+	renewCertificate: "create a new one in the same directory (`kiloraft cert create-node …`)",
 	compactSooner:    "keep less history (`kiloraft settings set etcd.compaction 1h`)",
 	// The node gets a new ID, and the old one keeps its replicas until it is decommissioned.
 	replaceStore: "stop node %[1]d, empty its store, start it with --join, then run `kiloraft node decommission %[1]d`; " +

@@ -27,7 +27,8 @@ func checkNodesAnswer(s *clusterState, n *pb.NodeInfo) *Finding {
 	}
 	if successor := s.successorOf(n); successor != 0 {
 		f.What = fmt.Sprintf("replaced by node %d, which has taken its address %s", successor, n.GetAddress())
-		f.Todo = fmt.Sprintf("run `kiloraft node decommission %d` to remove the old ID", n.GetId())
+		f.Todo = fmt.Sprintf("%srun `kiloraft node decommission %d` to remove the old ID",
+			s.beforeRemovalText(n.GetId()), n.GetId())
 		return f
 	}
 	f.What += describe.LoneArea(s.now.GetNodeInfos(), n.GetId())
@@ -36,8 +37,10 @@ func checkNodesAnswer(s *clusterState, n *pb.NodeInfo) *Finding {
 		f.Doing = "its replicas cannot be replaced while the meta shard has no leader"
 	case s.paused():
 		f.Doing, f.Todo = "its replicas will not be replaced while placement is paused", "restart it with its existing store, or run `kiloraft placement resume`"
+	case n.GetDead() && s.holdsUpQuorum(n.GetId()): // a decommission would never end
+		f.Todo += "; " + s.advice().recoverQuorum
 	case n.GetDead():
-		f.Todo += ". Only if it is permanently lost, " + s.removeLostText(n.GetId())
+		f.Todo += ". Only if it is permanently lost, " + s.beforeRemovalText(n.GetId()) + s.removeLostText(n.GetId())
 	}
 	if r := s.refusedStore(n.GetId()); r != nil {
 		f.What += fmt.Sprintf("; a process at %s was rejected, because its store is a copy or was rolled back", r.GetAddress())

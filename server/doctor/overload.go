@@ -15,5 +15,5 @@ func checkOverload(s *clusterState) *Finding {
 	}
 	return &Finding{Severity: Warning, SinceSeconds: uint64(lasted.Seconds()), What: text,
 		Doing: "light clients are served first, and leases and watches continue",
-		Todo:  "run `kiloraft top --callers`, then slow the client down, set a rate with `kiloraft limit set`, or add nodes"}
+		Todo:  "run `kiloraft top --callers`, then slow the client down, set a rate with `kiloraft limit set …`, or add nodes"}
 }

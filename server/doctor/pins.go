@@ -32,8 +32,11 @@ func checkPins(s *clusterState) (found []Finding) {
 		if pin.Locality != "" && upgrade.Of(s.now.GetNodeInfos()).Cluster.Active >= clusterversion.V16 {
 			f.Doing = "its shards get no replica outside the locality, so a repair waits for a node there"
 		}
-		f.Todo = fmt.Sprintf("remove the cause, choose other nodes with `kiloraft placement pin`, or run `%s`",
-			pin.UnpinCommand())
+		f.Todo = fmt.Sprintf("remove the cause, or run `%s`", pin.UnpinCommand())
+		if moved := s.pinWithout(pin, s.unusableNodes()); moved != nil {
+			f.Todo = fmt.Sprintf("remove the cause, choose other nodes with `%s`, or run `%s`",
+				moved.Command(), pin.UnpinCommand())
+		}
 		if s.paused() {
 			f.Doing, f.Todo = "", "run `kiloraft placement resume`"
 		}

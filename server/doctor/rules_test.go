@@ -102,6 +102,17 @@ func TestChecks(t *testing.T) {
 				`note prefix "a/"|placement is moving them`}},
 		{"many pins", func(f *clusterState) { f.pins = slices.Repeat([]*pb.PinInfo{pin(1, "node 6 is dead")}, 100) },
 			append(slices.Repeat([]string{`warning prefix "a/"`}, pinFindingsMax), "warning cluster|90 more pins")},
+		{"a dead node that many pins name", func(f *clusterState) {
+			silent(f, true)
+			f.pins = slices.Repeat([]*pb.PinInfo{{Pin: &pb.Pin{Prefix: []byte("a/"), Nodes: []uint64{1, 2, 3}}}}, 5)
+		}, []string{"warning node 3|first add a node|unpin --prefix a/`|change 2 more pins|decommission 3"}},
+		{"a pin for whose dead node there is a substitute", func(f *clusterState) {
+			silent(f, true)
+			f.now.NodeInfos = append(f.now.NodeInfos, &pb.NodeInfo{Id: 4, Live: true, State: "serving", Version: "0.1.0",
+				Shards: 2, Leaders: 1, Incarnation: 2})
+			f.pins = []*pb.PinInfo{pin(2, "node 3 is dead")}
+			f.pins[0].Pin.Nodes = []uint64{1, 2, 3}
+		}, []string{"warning node 3|--prefix a/ --nodes 1,2,4`, and then run", `warning prefix "a/"|--nodes 1,2,4`}},
 		{"nothing", func(*clusterState) {}, nil},
 		{"a shard that just fits on the disks", func(f *clusterState) { snapshot(f, 59<<30, false) }, nil},
 		{"a shard that is too large for a disk", func(f *clusterState) { snapshot(f, 60<<30, false) },

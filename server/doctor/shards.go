@@ -115,8 +115,8 @@ func checkLeaders(s *clusterState) (found []Finding) {
 		if slices.ContainsFunc(g.ids, func(id uint64) bool { return lacksQuorum[id] }) { // the others are electing
 			todo += "; " + s.advice().recoverQuorum
 		}
-		found = append(found, Finding{Severity: Critical, About: shardNames(g.ids), What: noLeaderText, Doing: g.explanation,
-			Todo: todo})
+		found = append(found, Finding{Severity: Critical, About: shardNames(g.ids), What: s.unavailableText(g.ids),
+			Doing: g.explanation, Todo: todo})
 	}
 	if s.now.GetLeaderless() > listed { // no replica of the meta shard was seen
 		found = append(found, Finding{Severity: Critical, About: "meta shard", What: noLeaderText, Todo: s.startNodesText()})
@@ -141,6 +141,35 @@ func (s *clusterState) hasQuorum(sh *pb.ShardInfo) bool {
 }
 
 const noLeaderText = "no leader: keys cannot be read or written"
+
+// unavailableText is noLeaderText with the keys of some shards, which are in order of key.
+func (s *clusterState) unavailableText(ids []uint64) string {
+	const namedMax = 5
+	var shards []*pb.ShardInfo
+	for _, sh := range s.now.GetShardInfos() {
+		if len(shards) < len(ids) && shardID(sh) == ids[len(shards)] {
+			shards = append(shards, sh)
+		}
+	}
+	spans := describe.LeaderlessSpans(shards)
+	if len(spans) == 0 || slices.Contains(ids, uint64(shard.MetaID)) { // without it, no key is served
+		return noLeaderText
+	}
+	bound := func(key []byte, none string) string {
+		if len(key) <= 1 {
+			return none
+		}
+		return shard.QuoteKey(key)
+	}
+	var texts []string
+	for _, span := range spans[:min(len(spans), namedMax)] {
+		texts = append(texts, "from "+bound(span.Start, "the first key")+" up to "+bound(span.End, "the end"))
+	}
+	if more := len(spans) - namedMax; more > 0 {
+		texts = append(texts, "and in "+words.Plural(more, "more range"))
+	}
+	return noLeaderText + " " + strings.Join(texts, ", ")
+}
 
 // startNodesText returns the advice to start the nodes that do not answer.
 func (s *clusterState) startNodesText() string {
@@ -298,7 +327,7 @@ func checkEvenVoters(s *clusterState) []Finding {
 		return nil
 	}
 	return []Finding{{Severity: Note, About: shardNames(ids), What: "an even number of voters: one fewer would tolerate just as many failures",
-		Todo: "run `kiloraft shard add-replica` or `kiloraft shard remove-replica`"}}
+		Todo: "run `kiloraft shard add-replica …` or `kiloraft shard remove-replica …`"}}
 }
 
 // checkRefusedSplits finds shards that are too large or too busy, and that cannot be split.

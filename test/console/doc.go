@@ -1,6 +1,6 @@
 // Package console tests the web console in a headless Chromium, on a cluster of real processes.
 //
-//	make console-test                    all pages, hostile keys, other sites, faults, logins, certificates and a proxy
+//	make console-test                    all pages, hostile keys, other sites, faults, pins, logins, certificates and a proxy
 //	make console-test ARGS=-short        each page in two looks instead of four, and fewer faults
 //	make console-test ARGS='-run FirstView -v -shards 10000'
 //	make screenshot                      the manual's picture

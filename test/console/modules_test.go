@@ -139,6 +139,8 @@ func onlyCommandsAreOffered(b *tab) {
 		"`kiloraft limit set 'a`b'\\''; c/' --keys 5` raises it":                       {"kiloraft limit set 'a`b'\\''; c/' --keys 5"},
 		"the key \"`kiloraft status; echo`\" is blocked":                               nil,
 		"the key \"`kiloraft $(echo)`\" is blocked":                                    nil,
+		"run `kiloraft limit set …` or `kiloraft settings set a VALUE`":                nil,
+		"run `kiloraft shard transfer-leader 2 --to NODE`":                             nil,
 		"the key \"`echo`\" is blocked":                                                nil,
 	} {
 		if got := withModules[[]string](b, `return m.commandsIn(%s)`, message); !slices.Equal(got, want) {

@@ -59,6 +59,7 @@ func (s *suite) pages(t *testing.T) {
 		{"callers", "callers", []string{"Calls in the last", "Open watches"}},
 		{"shards", "shards", []string{"catalog/", "users/"}},
 		{"shard", "shards/" + s.shardOf(t, "events/"), []string{"events/", "leader"}},
+		{"pins", "pins", []string{"No prefix is pinned"}},
 		{"keys", "keys", []string{"carts/", "users/"}},
 		{"prefix", keysRoute("prefix", "users/"), []string{"00007"}},
 		{"key", keysRoute("key", "catalog/00007"), []string{`"id": "catalog/00007"`, "kiloraft kv get catalog/00007"}},

@@ -8,8 +8,11 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/chromedp/chromedp"
+
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 )
 
 // TestQuietCluster shares a cluster without load among its parts. Each leaves it healthy.
@@ -20,10 +23,15 @@ func TestQuietCluster(t *testing.T) {
 	t.Run("Links", s.linksRestoreTheView)
 	t.Run("Spelling", s.valuesKeepTheirSpelling)
 	t.Run("NarrowWindows", s.narrowWindowsAreReadable)
+	t.Run("SecondClick", s.secondClickKeepsTheTree)
+	t.Run("HotKeys", s.hotKeysAddUp)
+	t.Run("LongLabel", s.labelOfALongKeyHasItsPrefix)
+	t.Run("Pins", s.pinsAreListed)
 	t.Run("Proxy", s.worksBehindAProxy)
 	t.Run("OutdatedFindings", s.outdatedFindingsAreHidden)
 	t.Run("Failover", s.failoverIsOneStory)
 	t.Run("NodeAway", s.pagesLoadWhenTheNodeIsBack)
+	t.Run("KeysAway", s.keysLoadWhenTheNodeIsBack)
 	t.Run("ShardEvents", s.shardEventsOutlastRestarts) // last: it adds a node
 }
 
@@ -220,13 +228,130 @@ func (s *suite) pagesLoadWhenTheNodeIsBack(t *testing.T) {
 	b.await(`window.sameDocument`)
 }
 
+// keysLoadWhenTheNodeIsBack has the page's modules already, so only its calls fail.
+func (s *suite) keysLoadWhenTheNodeIsBack(t *testing.T) {
+	defer s.revive(t)
+	s.putAll(t, []string{"away/a", "away/dir/b"})
+	s.put(t, "away/a", "second")
+	var tabs [3]*tab
+	for i, route := range []string{"keys", "keys?prefix=away/", "keys?key=away/a"} {
+		tabs[i] = s.openTab(t, desktop)
+		tabs[i].tolerate(unanswered)
+		tabs[i].open(s.console() + "#/" + route)
+	}
+	tree, search, versions := tabs[0], tabs[1], tabs[2]
+	tree.visit("overview")
+	s.Nodes[0].Kill()
+	tree.visit("keys?prefix=away/")
+	tree.awaitText("The keys could not be read: the node is unreachable")
+	search.search("away/a")
+	search.expectProblem("#keys-search-problem", "The node is unreachable.")
+	versions.click("dir/")
+	versions.click("version 1")
+	versions.expectProblem(".keys-version .problem", "The node is unreachable.")
+	versions.expectProblem(".keys-level .problem", "The keys could not be read")
+
+	s.revive(t)
+	tree.awaitRows("a", "dir/")
+	tree.awaitText("Mean per key")
+	search.expectTexts(".keys-body .keys-value", "second")
+	versions.awaitRows("a", "dir/", "b")
+	versions.await(`document.querySelector('.keys-version .keys-value')`)
+	for _, b := range tabs {
+		b.await(isCurrent + ` && !document.body.innerText.includes('unreachable')`)
+	}
+}
+
+func (s *suite) secondClickKeepsTheTree(t *testing.T) {
+	s.putAll(t, []string{"twice/dir/a", "twice/other"})
+	b := s.openTab(t, desktop)
+	b.open(s.console() + "#/keys?prefix=twice/")
+	b.click("dir/")
+	b.awaitRows("dir/", "a", "other")
+	var steps [2]int
+	for i := range steps {
+		run(b, chromedp.Click(".keys-level .keys-level a.keys-name"))
+		b.await(`location.hash.includes('open=') && document.querySelector('.keys-value') && ` + isLoaded)
+		b.awaitFrames()
+		b.expectTexts(treeRows, "dir/", "a", "other")
+		b.await(`document.activeElement.matches('.keys-name[aria-current=true]')`)
+		steps[i] = evaluate[int](b, `history.length`)
+	}
+	if steps[1] != steps[0] {
+		t.Error("the second click is a step in the history")
+	}
+	evaluate[string](b, `location.hash = document.activeElement.hash`) // as any other link to the key does
+	b.await(`location.hash.includes('open=')`)
+	b.expectTexts(treeRows, "dir/", "a", "other")
+
+	run(b, chromedp.Click(".keys-path [aria-current=location]")) // closes the key
+	b.await(`!location.hash.includes('key=')`)
+	run(b, chromedp.Click(".keys-path [aria-current=location]")) // closes the prefixes
+	b.awaitRows("dir/", "other")
+	b.await(`document.activeElement.closest('.keys-path')`)
+}
+
+// hotKeysAddUp ends a load. The shard's rate then falls faster than the samples forget the keys.
+func (s *suite) hotKeysAddUp(t *testing.T) {
+	b := s.openTab(t, desktop)
+	b.open(s.console() + "#/shards/" + s.shardOf(t, "hot/a"))
+	var stops []func()
+	for _, key := range []string{"hot/a", "hot/b"} {
+		stops = append(stops, s.repeat(t, 5*time.Millisecond, "kv/range", message{"key": []byte(key)}))
+	}
+	// An answer of the node is drawn at once, so the figures are of one moment.
+	const figures = `(() => {
+		const sum = (cells) => [...cells].reduce((all, cell) => all + parseFloat(cell.textContent.replace('<', '')), 0);
+		const hot = (column) => document.querySelectorAll("[aria-label='Hot keys'] td:nth-child(" + column + ')');
+		const rates = [...document.querySelectorAll('dt')].filter((name) => /^(Reads|Writes)$/.test(name.textContent));
+		return [hot(2).length, sum(hot(2)), sum(rates.map((name) => name.nextSibling)), sum(hot(3))];
+	})()`
+	b.awaitText("hot/a", "hot/b")
+	for _, stop := range stops {
+		stop()
+	}
+	for range 3 {
+		f := evaluate[[]float64](b, figures)
+		if keys, shard, percent := f[1], f[2], f[3]; keys > shard*1.02 || percent > 100 { // rates have three digits
+			t.Errorf("%.0f keys have %.1f of %.1f requests per second, and %.0f %%", f[0], keys, shard, percent)
+		}
+		b.await(figures+`[2] !== %s`, f[2])
+	}
+}
+
+func (s *suite) labelOfALongKeyHasItsPrefix(t *testing.T) {
+	m := &pb.HeatMapResponse{Timeline: &pb.Timeline{StartUnix: 1e9, StepSeconds: 2, Steps: 1, MissingNodes: []uint32{0}}}
+	for _, band := range []struct {
+		prefix string
+		rows   int
+	}{{"carts/", 1}, {"sessions/eu/", 1}, {"users/", 40}} {
+		for i := range band.rows {
+			m.Rows = append(m.Rows, &pb.HeatRow{Start: fmt.Appendf(nil, "%s%02d", band.prefix, i),
+				Prefix: []byte(band.prefix), Shard: 2, Shards: 1, WritesPerSecond: []float32{5}})
+		}
+	}
+	for _, i := range []int{1, 2} { // the second has the prefix of nearly all rows
+		m.Rows[i].HotKey = append(m.Rows[i].Start, strings.Repeat("-0123456789abcdef", 4)+"-end"...)
+		m.Rows[i].WritesPerSecond[0] = 900
+	}
+	b := s.openPrepared(t)
+	b.prepare("HeatMap", m)
+	b.visit("heatmap")
+	for _, l := range []look{phone, desktop} {
+		b.setLook(l)
+		b.awaitFrames()
+		hot := b.texts(".heat-label.hot")
+		if len(hot) != 2 || !strings.HasPrefix(hot[0], "sessions/eu/") || !strings.HasSuffix(hot[0], "-end") ||
+			!strings.HasPrefix(hot[1], "users/") {
+			t.Errorf("%s: the labels are %q", l.name, hot)
+		}
+		b.inspect("heatmap-long-key")
+	}
+}
+
 func (s *suite) shardEventsOutlastRestarts(t *testing.T) {
 	s.run(t, "settings", "set", "placement.rebalance", "false")
-	s.startNode(t, "--insecure", "--join", s.Nodes[0].Address)
-	if _, err := s.Nodes[3].Process().AwaitLog(patience, "serving requests"); err != nil {
-		t.Fatal(err)
-	}
-	s.awaitHealth(t)
+	s.addNode(t)
 	boundary, left := "zone/"+markup, s.shardOf(t, "zone/")
 	s.run(t, "shard", "split", "--at", escaped(boundary))
 	right := s.shardOf(t, escaped(boundary))

@@ -56,7 +56,7 @@ func StandbyAlarm(s *pb.StandbyStatus) *Condition {
 	switch s.GetState() {
 	case "fenced", "draining", "drained":
 		return &Condition{What: "a promotion has stopped writes: the cluster is " + s.State,
-			Todo: "if `kiloraft standby promote` has exited, run it again against the standby; " +
+			Todo: "if `kiloraft standby promote …` has exited, run it again against the standby; " +
 				"pass --cancel to abort the promotion"}
 	case "promoting":
 		return &Condition{What: "the cluster is being promoted",
@@ -69,5 +69,5 @@ func StandbyAlarm(s *pb.StandbyStatus) *Condition {
 		return nil
 	}
 	return &Condition{What: "the standby is " + words.Elapsed(s.GetLagSeconds()) + " behind " + printable(s.Source),
-		Todo: "check the log of `kiloraft standby run`, or start it if it is not running"}
+		Todo: "check the log of `kiloraft standby run …`, or start it if it is not running"}
 }

@@ -70,10 +70,10 @@ func Alarm(s *pb.BackupStatus) *Condition {
 	if s.AgeSeconds <= alarmAge.Seconds() && !failsFromStart {
 		return nil
 	}
-	c := &Condition{What: "the backup is behind: " + restorable(s), Todo: "check the log of `kiloraft backup run` on " + printable(b.Owner)}
+	c := &Condition{What: "the backup is behind: " + restorable(s), Todo: "check the log of `kiloraft backup run …` on " + printable(b.Owner)}
 	var causes []string
 	if silence := since(s, b.UpdatedUnixNanos); b.Owner == "" || silence > silenceMax {
-		c.Todo = "start `kiloraft backup run` again, or end the backup with `kiloraft backup stop`"
+		c.Todo = "start `kiloraft backup run …` again, or end the backup with `kiloraft backup stop`"
 		if b.Owner == "" {
 			causes = append(causes, fmt.Sprintf("its process was stopped %s ago", words.Elapsed(silence.Seconds())))
 		} else {

@@ -101,7 +101,7 @@ func (u *State) describeFinalization() (what, todo string) {
 	slices.Sort(absent)
 	switch {
 	case len(absent) > 0:
-		return what + "; it is waiting for " + words.IDs("node", absent), fmt.Sprintf("start %s with the new binary, or run `kiloraft node decommission`", words.IDs("node", absent))
+		return what + "; it is waiting for " + words.IDs("node", absent), fmt.Sprintf("start %s with the new binary, or run `kiloraft node decommission …`", words.IDs("node", absent))
 	case len(u.unraised) > 0:
 		return what + "; it is waiting for " + words.IDs("node", u.unraised), fmt.Sprintf("if this takes more than a few seconds, check the log of %s", words.IDs("node", u.unraised))
 	}

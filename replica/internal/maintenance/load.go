@@ -38,7 +38,8 @@ type Load struct {
 	// ExtraReads is how many more requests per second the large reads count as. Short bursts do not raise it.
 	ExtraReads float64
 	// HotKeys are the keys with the most requests, the hottest first; at most splitkey.HotKeysMax.
-	// Scans and batches of several keys do not count. A follower reports none.
+	// Scans and batches of several keys do not count. A follower reports none. Their rates add up to at most Reads
+	// and Writes.
 	HotKeys []splitkey.HotKey
 }
 
@@ -248,10 +249,12 @@ type monitoredReplica struct {
 	// Set while keys are sampled:
 	version     uint64 // of the epoch; all below is for its span
 	windowStart time.Duration
-	before      requestCounts // at the start of the window
-	windows     []window      // complete ones, the oldest first
-	splitKey    []byte        // set if the load is too much and a key is good enough
-	refusal     string        // set if the load is too much and no key is good enough: why
+	before      requestCounts     // at the start of the window
+	windows     []window          // complete ones, the oldest first
+	hotKeys     []splitkey.HotKey // with their rates in these windows
+	sampledRate float64           // of all requests in these windows
+	splitKey    []byte            // set if the load is too much and a key is good enough
+	refusal     string            // set if the load is too much and no key is good enough: why
 }
 
 // window is the sample of a complete window.
@@ -318,7 +321,7 @@ func (w *monitoredReplica) startSampling(now time.Duration) {
 func (w *monitoredReplica) stopSampling() {
 	w.t.load.sampler.Store(nil)
 	w.t.load.extraSampler.Store(nil)
-	w.windows, w.splitKey, w.refusal, w.load.HotKeys = nil, nil, "", nil
+	w.windows, w.splitKey, w.refusal, w.hotKeys = nil, nil, "", nil
 }
 
 // update ends the window when its time is over, and publishes the report.
@@ -327,7 +330,18 @@ func (w *monitoredReplica) update(now time.Duration, limit float64) {
 		w.endWindow(s, now)
 		w.evaluate(limit)
 	}
+	w.load.HotKeys = w.currentHotKeys()
 	w.t.load.report.Store(&loadReport{load: w.load, version: w.version, splitKey: w.splitKey, refusal: w.refusal})
+}
+
+// currentHotKeys gives each hot key its fraction of the current rate. The windows and the rate average over different
+// times, so two keys would otherwise have 190 of a shard's 143 requests per second while the load changes.
+func (w *monitoredReplica) currentHotKeys() []splitkey.HotKey {
+	hot := slices.Clone(w.hotKeys)
+	for i := 0; i < len(hot) && w.sampledRate > 0; i++ {
+		hot[i].PerSecond *= w.load.requests() / w.sampledRate
+	}
+	return hot
 }
 
 // endWindow ends the window and begins the next one.
@@ -348,7 +362,10 @@ func (w *monitoredReplica) endWindow(s *splitkey.Sampler, now time.Duration) {
 // evaluate finds the hot keys, and the split key if the load was too much in all windows.
 func (w *monitoredReplica) evaluate(limit float64) {
 	sample, seconds := w.mergedSample()
-	w.load.HotKeys = splitkey.HotKeys(sample, seconds)
+	w.hotKeys, w.sampledRate = splitkey.HotKeys(sample, seconds), 0
+	for i := range w.windows {
+		w.sampledRate += float64(w.windows[i].requests.count) / seconds
+	}
 	before := w.splitKey != nil || w.refusal != ""
 	w.splitKey, w.refusal = nil, ""
 	if limit > 0 && len(w.windows) == windowsKept && w.lowestRate() >= limit {

@@ -175,6 +175,21 @@ func TestHotKeysOfAReplica(t *testing.T) {
 	}
 }
 
+func TestHotKeysAddUpToTheLoadWhileItChanges(t *testing.T) {
+	h := newTestStore(t, longRetention)
+	r := h.addShard(7, "\x02b", "\x02m")
+	for second, rate := range []int{200, 200, 200, 200, 200, 200, 200, 200, 20, 20, 20, 20, 500, 500, 500} {
+		r.serveGets(time.Second, rate, func(i int) string { return []string{"\x02k", "\x02l"}[i%2] })
+		l, sum := r.Load(), 0.0
+		for _, k := range l.HotKeys {
+			sum += k.PerSecond
+		}
+		if second >= 4 && math.Abs(sum-l.Reads) > 1e-6 {
+			t.Errorf("after %d s the keys have %.1f of %.1f requests per second", second+1, sum, l.Reads)
+		}
+	}
+}
+
 // Each shard counts a transaction once, and samples the keys of its own share.
 func TestLoadOfTransactions(t *testing.T) {
 	h := newTestStore(t, longRetention)

@@ -66,6 +66,11 @@ func (v *clusterView) listShards(q *pb.ListShardsRequest) *pb.ListShardsResponse
 	if q.Limit != 0 && q.Limit < uint64(len(page)) {
 		page = page[:q.Limit]
 	}
+	for _, sh := range page {
+		if pin := v.reportedPins().Of(spanOf(sh)); pin != nil {
+			sh.Pin = pin.Proto()
+		}
+	}
 	silent := slices.DeleteFunc(slices.Sorted(maps.Keys(v.nodes)), func(id uint64) bool { return v.reports[id] != nil })
 	return &pb.ListShardsResponse{Shards: page, Total: proto.Uint64(total), SilentNodes: silent}
 }

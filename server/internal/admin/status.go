@@ -263,6 +263,8 @@ func outlook(n *pb.PlacementNode, p *pb.PlacementReport) string {
 		return "it has no replicas, so nothing is missing"
 	case n.Replicas == 0:
 		return "it has no replicas, and stays in the cluster until it is decommissioned"
+	case n.WithoutQuorum > 0:
+		return outlookWithoutQuorum(n, p, left)
 	case p.Paused:
 		return fmt.Sprintf("its %s will not be replaced, because placement is paused; run `kiloraft placement resume`", words.PlainPlural(n.Replicas, "replica"))
 	case p.DeadAfterSeconds == 0:
@@ -274,6 +276,10 @@ func outlook(n *pb.PlacementNode, p *pb.PlacementReport) string {
 		}
 		return fmt.Sprintf("its %s would be replaced %s, but no other node can take them: "+
 			"restart node %d, or start another node", words.PlainPlural(n.Replicas, "replica"), when, n.Id)
+	case left > 0 && n.Unplaceable > 0:
+		return fmt.Sprintf("no other node can take %d of its %s: restart node %d, or start another node where "+
+			"their shards may be placed; the others will be replaced in %s unless it returns",
+			n.Unplaceable, words.PlainPlural(n.Replicas, "replica"), n.Id, seconds(left))
 	case left > 0:
 		return fmt.Sprintf("its %s will be replaced in %s unless it returns", words.PlainPlural(n.Replicas, "replica"), seconds(left))
 	case n.Waiting != "":
@@ -281,6 +287,30 @@ func outlook(n *pb.PlacementNode, p *pb.PlacementReport) string {
 			n.Waiting)
 	}
 	return fmt.Sprintf("its replicas are being replaced, %d left", n.Replicas)
+}
+
+// outlookWithoutQuorum is outlook for a node some of whose shards have lost quorum. It is dead in left seconds.
+func outlookWithoutQuorum(n *pb.PlacementNode, p *pb.PlacementReport, left float64) string {
+	which, shards := fmt.Sprintf("%d of its", n.WithoutQuorum), words.IDs("shard", n.ShardsWithoutQuorum)
+	if n.WithoutQuorum == n.Replicas {
+		which = "its"
+	}
+	if named := uint64(len(n.ShardsWithoutQuorum)); n.WithoutQuorum > named {
+		shards += fmt.Sprintf(" and %d more", n.WithoutQuorum-named)
+	}
+	text := fmt.Sprintf("%s %s cannot be replaced until quorum is restored for %s",
+		which, words.PlainPlural(n.Replicas, "replica"), shards)
+	switch {
+	case n.WithoutQuorum == n.Replicas || p.DeadAfterSeconds == 0:
+		return text
+	case p.Paused:
+		return text + "; the others will not be replaced while placement is paused"
+	case n.Unplaceable > 0:
+		return text + fmt.Sprintf("; no other node can take %d of its replicas", n.Unplaceable)
+	case left > 0:
+		return text + fmt.Sprintf("; the others will be replaced in %s unless it returns", seconds(left))
+	}
+	return text + "; the others are due to be replaced"
 }
 
 func seconds(s float64) string {

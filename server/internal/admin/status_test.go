@@ -29,6 +29,15 @@ func TestStatusExplainsUnreachableNodes(t *testing.T) {
 		{"dead, and the repair cannot proceed", report(func(_ *pb.PlacementReport, n *pb.PlacementNode) {
 			n.Dead, n.Waiting = true, "shard 2: no space"
 		}), "it has 9 replicas left, and a repair is blocked: shard 2: no space"},
+		{"no other node for some replicas", report(func(_ *pb.PlacementReport, n *pb.PlacementNode) { n.Unplaceable = 2 }),
+			"no other node can take 2 of its 9 replicas: restart node 3, or start another node where their shards may be " +
+				"placed; the others will be replaced in 2m50s"},
+		{"some shards have lost quorum", report(func(_ *pb.PlacementReport, n *pb.PlacementNode) {
+			n.WithoutQuorum, n.ShardsWithoutQuorum = 2, []uint64{4, 7}
+		}), "2 of its 9 replicas cannot be replaced until quorum is restored for shards 4, 7; the others will be replaced in"},
+		{"all shards have lost quorum", report(func(_ *pb.PlacementReport, n *pb.PlacementNode) {
+			n.WithoutQuorum, n.ShardsWithoutQuorum, n.Dead = 9, []uint64{4, 7}, true
+		}), ": its 9 replicas cannot be replaced until quorum is restored for shards 4, 7 and 7 more"},
 		{"no replicas", report(func(_ *pb.PlacementReport, n *pb.PlacementNode) { n.Replicas = 0 }), "for 2m10s: it has no replicas, so nothing is missing"},
 		{"all replicas replaced", report(func(_ *pb.PlacementReport, n *pb.PlacementNode) { n.Replicas, n.SilentSeconds = 0, 301 }), "it has no replicas, and stays in the cluster"},
 		{"placement is paused", report(func(p *pb.PlacementReport, _ *pb.PlacementNode) { p.Paused = true }), "will not be replaced, because placement is paused"},

@@ -50,6 +50,8 @@ type Config struct {
 	// Node returns what every caller may know of the node. It takes at most half a second.
 	Node   func(context.Context) Node
 	Doctor *Doctor
+	// Cluster returns the node's own service.
+	Cluster func() pb.ClusterServer
 }
 
 // Routes returns a route for each method of the services Cluster and Diagnosis.
@@ -62,11 +64,14 @@ func Routes() []gateway.Route {
 // PathOf returns the path of a method like "/kiloraft.v1.Cluster/Status".
 func PathOf(method string) string { return apiPath + path.Base(method) }
 
-type console struct{ Config }
+type console struct {
+	Config
+	outageCache outageCache
+}
 
 // New returns the handler of Path. The contexts of its requests must have gRPC's peer; see package httpport.
 func New(cfg Config) http.Handler {
-	c := &console{cfg}
+	c := &console{Config: cfg}
 	mux := http.NewServeMux()
 	// Under a name that the port does not advertise, every call of the page would be refused. So the page itself says why.
 	mux.Handle(Path, httpport.OwnHost(cfg.Hosts, http.HandlerFunc(serveFile)))
@@ -75,6 +80,7 @@ func New(cfg Config) http.Handler {
 	mux.Handle("POST "+apiPath+"Doctor", c.onceStarted(answering(c.doctor)))
 	mux.Handle("POST "+apiPath+"List", c.onceStarted(answeringRequest(c.list)))
 	mux.Handle("POST "+apiPath+"Versions", c.onceStarted(answeringRequest(c.versions)))
+	mux.Handle("POST "+apiPath+"Outages", c.onceStarted(answering(c.outages)))
 	compressing, err := gzhttp.NewWrapper(gzhttp.EnableZstd(false)) // zstd's encoders take megabytes
 	if err != nil {
 		panic(err)

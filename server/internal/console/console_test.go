@@ -113,7 +113,7 @@ func TestScriptsMakeNoHTMLOfText(t *testing.T) {
 // The pages have no build step that would notice a wrong name.
 func TestScriptsNameFilesAndMethodsThatExist(t *testing.T) {
 	imports, calls := regexp.MustCompile(`'(\.{1,2}/[\w./-]+\.js)'`), regexp.MustCompile(`\bcall\('(\w+)'`)
-	methods := map[string]bool{"WhoAmI": true, "Doctor": true, "List": true, "Versions": true}
+	methods := map[string]bool{"WhoAmI": true, "Doctor": true, "List": true, "Versions": true, "Outages": true}
 	for _, route := range Routes() {
 		methods[path.Base(route.Path)] = true
 	}

@@ -12,6 +12,7 @@
 //	POST /console/api/Doctor  the findings of package doctor (doctor.go)
 //	POST /console/api/List    a page of the tree of keys, by package listing (list.go)
 //	POST /console/api/Versions  a page of a key's versions (versions.go)
+//	POST /console/api/Outages the spans without a leader, as far as the caller may read them (outages.go)
 //
 // The pages read keys and log in through etcd's API under /v3/, like any client. So does List. Versions reads the key
 // in that way, too, and only then asks the node's client for its history, which etcd's API does not have.

@@ -1,5 +1,5 @@
 // Package history remembers the last hour of a node's traffic in memory, and answers Cluster.History and Cluster.HeatMap from what all
-// nodes remember. Only the splits, merges and moves are on disk, in the meta shard.
+// nodes remember. Only the events of shards, nodes and pins are on disk, in the meta shard.
 //
 //	replica/traffic   counts requests and samples their keys
 //	recorder.go     makes a slot of that every 2 s, and merges slots that are older than 6 minutes into slots of 20 s
@@ -12,6 +12,7 @@
 //	heat_map.go     asks for a sample of keys, lets rows.go divide the keys into rows, and asks for the load of these rows
 //	hot_keys.go     decides which keys stand out
 //	shard_events.go reads the splits, merges and moves, for the heat map and the list of events
+//	stored_events.go reads the starts, states and deaths of nodes, and the changes of pins
 //	callers.go      answers Diagnosis.Callers from the tables of package calls, which end with their node
 //	journal.go      notes the changes of leaders, nodes and settings that a node sees; events.go merges all journals
 //
@@ -24,7 +25,7 @@
 // last 8 s may be lost. Its part of the heat map stays too, with an eighth of the keys.
 //
 // Nodes never compare clocks. They exchange ages, which are off by the time that a request is under way. The
-// events of shards are the exception: they outlast all processes, so they have the wall clock of the shard's leader.
+// stored events are the exception: they outlast all processes, so they have the wall clock of the node that stored them.
 //
 // Memory depends neither on the number of shards nor on the rate of requests. A node has at most 360 slots of at most 40 KiB, which
 // are 14 MiB, besides 2 MiB for the samplers. A slot of an idle node has 4 KiB. The recorder's CPU time is bounded

@@ -5,6 +5,8 @@ import (
 	"context"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -21,13 +23,14 @@ const (
 // allKeys has the keys of all shards, also those of the meta shard.
 var allKeys = shard.Span{Start: shard.SystemSpan().Start, End: shard.UserSpan().End}
 
-// clusterEvents merges the journals of all nodes and the events of shards. It returns the newest, the oldest first.
+// clusterEvents merges the journals of all nodes and the stored events. It returns the newest, the oldest first.
 func (v *survey) clusterEvents(ctx context.Context) (events []*pb.ClusterEvent, warning string) {
-	stored := v.readStoredEvents(ctx)
+	stored, storedOthers := v.readStoredEvents(ctx), v.readClusterEvents(ctx)
 	v.ask(ctx, &pb.NodeHistoryRequest{ClusterEvents: true})
 	ofShards := v.findShardEvents(stored, allKeys)
+	ofNodesAndPins, err := storedOthers()
 	var leaders, others []*pb.ClusterEvent
-	for _, e := range v.journalEvents() {
+	for _, e := range v.withJournals(ofNodesAndPins) {
 		if e.Kind == eventLeaders {
 			leaders = append(leaders, e)
 		} else {
@@ -39,19 +42,20 @@ func (v *survey) clusterEvents(ctx context.Context) (events []*pb.ClusterEvent, 
 	}
 	slices.SortStableFunc(events, compareTimes)
 	switch {
-	case ofShards.unread:
+	case ofShards.unread || err != nil:
 		warning = warningUnread
 	case !v.ShardEvents.AreStored():
 		warning = warningNotFinalized
+	case !v.ClusterEvents.AreStored():
+		warning = warningOnlyShards
 	}
 	return events, warning
 }
 
 func compareTimes(a, b *pb.ClusterEvent) int { return cmp.Compare(a.Unix, b.Unix) }
 
-// journalEvents merges the journals of the last answers.
-func (v *survey) journalEvents() []*pb.ClusterEvent {
-	var all []*pb.ClusterEvent
+// withJournals merges some events with the journals of the last answers.
+func (v *survey) withJournals(all []*pb.ClusterEvent) []*pb.ClusterEvent {
 	for _, n := range v.nodes {
 		for _, e := range n.answer.GetClusterEvents() {
 			e.Unix, e.AgeSeconds, e.Observers = v.unix(n.askedAt-seconds(e.AgeSeconds)), 0, []uint64{uint64(n.id)}
@@ -62,23 +66,40 @@ func (v *survey) journalEvents() []*pb.ClusterEvent {
 	return groupLeaders(withoutRepeats(all))
 }
 
-// withoutRepeats drops each event that says of its subject what the one before did. Another node has seen the same,
-// perhaps much later. Only a node's contact may differ from observer to observer.
-func withoutRepeats(events []*pb.ClusterEvent) (distinct []*pb.ClusterEvent) {
-	type subject struct {
-		shard, node uint64
-		setting     string
-		contact     bool
+// subject is what an event is about.
+type subject struct {
+	aspect string
+	id     uint64 // of a shard or a node
+	name   string
+}
+
+// subjectOf also reports whether the same can happen twice in a row. A node's contact differs from observer to
+// observer, and a node may die again after it has returned.
+func subjectOf(e *pb.ClusterEvent) (s subject, recurs bool) {
+	if len(e.Shards) > 0 {
+		return subject{aspect: eventLeaders, id: e.Shards[0]}, false
 	}
+	switch e.Kind {
+	case eventSetting:
+		return subject{aspect: e.Kind, name: e.Name}, false
+	case eventJoined, eventRestarted, eventRemoved: // each is its own subject, so clocks that differ do not double it
+		return subject{e.Kind, e.Node, e.Value}, false
+	case eventSilent, eventHeard:
+		return subject{aspect: "contact", id: e.Node}, true
+	}
+	return subject{"record", e.Node, string(e.GetPin().GetPrefix())}, true
+}
+
+// withoutRepeats drops each event that says of its subject what the one before did. Another node has seen the same,
+// perhaps much later, or it was stored twice.
+func withoutRepeats(events []*pb.ClusterEvent) (distinct []*pb.ClusterEvent) {
 	last := map[subject]*pb.ClusterEvent{}
 	for _, e := range events {
-		s := subject{node: e.Node, setting: e.Name, contact: e.Kind == eventSilent || e.Kind == eventHeard}
-		if len(e.Shards) > 0 {
-			s = subject{shard: e.Shards[0]}
-		}
+		s, recurs := subjectOf(e)
 		before := last[s]
-		repeats := before != nil && before.Kind == e.Kind && before.Node == e.Node && before.Value == e.Value
-		if repeats && (!s.contact || e.Unix < before.Unix+togetherSeconds) {
+		repeats := before != nil && before.Kind == e.Kind && before.Node == e.Node && before.Value == e.Value &&
+			proto.Equal(before.Pin, e.Pin)
+		if repeats && (!recurs || e.Unix < before.Unix+togetherSeconds) {
 			before.Observers = slices.Compact(slices.Sorted(slices.Values(append(before.Observers, e.Observers...))))
 			continue
 		}

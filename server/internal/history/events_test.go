@@ -7,6 +7,8 @@ import (
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/placement/pins"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -66,4 +68,29 @@ func TestLeadersDisplaceNoOtherEvent(t *testing.T) {
 		c.observe(Interval, nil, slices.Repeat([]shard.NodeID{leader}, 10_000)...)
 	}
 	c.expectEvents(t, "0 joined 0>1 []/0 ", "4 leaders 1>2 [5905 5906 5907 5908 5909]/4096 ")
+}
+
+func TestStoredEventsOfNodesAndPinsShowOnce(t *testing.T) {
+	c := newCluster(2)
+	c.run(time.Minute, steady)
+	c.start(2, true) // its journal loses that it has joined
+	c.run(time.Minute, steady)
+	pin := func(leader shard.NodeID) *pins.Pin {
+		return &pins.Pin{Prefix: "a/", Nodes: []shard.NodeID{1, 2}, Leader: leader}
+	}
+	c.ofCluster.Events = []catalog.ClusterEvent{
+		{Unix: 1e9 + 2, Kind: catalog.EventStarted, Node: 1, Incarnation: 1},
+		{Unix: 1e9 + 2, Kind: catalog.EventStarted, Node: 2, Incarnation: 1},
+		{Unix: 1e9 + 10, Kind: catalog.EventPinned, Pin: pin(1)},
+		{Unix: 1e9 + 10, Kind: catalog.EventPinned, Pin: pin(1)}, // stored twice
+		{Unix: 1e9 + 12, Kind: catalog.EventPinned, Pin: pin(2)},
+		{Unix: 1e9 + 20, Kind: catalog.EventState, Node: 2, State: shard.Draining},
+		{Unix: 1e9 + 30, Kind: catalog.EventDead, Node: 3},
+		{Unix: 1e9 + 50, Kind: catalog.EventDead, Node: 3},
+		{Unix: 1e9 + 62, Kind: catalog.EventStarted, Node: 2, Incarnation: 2},
+		{Unix: 1e9 + 70, Kind: catalog.EventState, Node: 3, State: shard.Removed},
+	}
+	c.expectEvents(t, "0 joined 0>1 []/0 ", "2 joined 0>2 []/0 ", "10 pinned 0>0 []/0 ", "12 pinned 0>0 []/0 ",
+		"20 draining 0>2 []/0 ", "30 dead 0>3 []/0 ", "50 dead 0>3 []/0 ", "60 restarted 0>2 []/0 2",
+		"70 removed 0>3 []/0 ")
 }

@@ -37,6 +37,8 @@ type cluster struct {
 	storeErr    error
 	unstored    map[shard.NodeID][]shardevent.Event
 	unfinalized bool
+	ofCluster   catalog.Stored[catalog.ClusterEvent]
+	version15   bool
 }
 
 func newCluster(nodes int) *cluster {
@@ -56,6 +58,11 @@ func (c *cluster) newService(r *Recorder) *Service {
 			Stored:    func(context.Context) (catalog.StoredEvents, error) { return c.stored, c.storeErr },
 			Unstored:  func() []shardevent.Event { return c.unstored[r.cfg.Node] },
 			AreStored: func() bool { return !c.unfinalized }},
+		ClusterEvents: ClusterEvents{
+			Stored: func(context.Context) (catalog.Stored[catalog.ClusterEvent], error) {
+				return c.ofCluster, c.storeErr
+			},
+			AreStored: func() bool { return !c.unfinalized && !c.version15 }},
 		Ask: func(_ context.Context, address string, q *pb.NodeHistoryRequest) (*pb.NodeHistoryResponse, error) {
 			if err := c.failures[address]; err != nil {
 				return nil, err

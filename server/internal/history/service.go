@@ -52,9 +52,10 @@ type Config struct {
 	// Heard reports whether another node is heard at present.
 	Heard func(shard.NodeID) bool
 	// Shards returns the shards of the directory in order of key, or nil if it cannot be read in time.
-	Shards      func(context.Context) []*pb.Descriptor
-	ShardEvents ShardEvents
-	WallClock   func() time.Time
+	Shards        func(context.Context) []*pb.Descriptor
+	ShardEvents   ShardEvents
+	ClusterEvents ClusterEvents
+	WallClock     func() time.Time
 }
 
 // Service answers for the whole cluster. It is safe for concurrent use.
@@ -68,6 +69,7 @@ type Service struct {
 func NewService(cfg Config) *Service {
 	require.Fields(cfg)
 	require.Fields(cfg.ShardEvents)
+	require.Fields(cfg.ClusterEvents)
 	copies := newCopies(cfg.Recorder.cfg.Now(), time.Duration(cfg.WallClock().UnixNano()))
 	return &Service{cfg, make(chan struct{}, heatMapsMax), copies}
 }

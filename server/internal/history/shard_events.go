@@ -26,8 +26,10 @@ const (
 // The values of HistoryResponse.events_warning.
 const (
 	warningNotFinalized = "until you run `kiloraft upgrade finalize`, a split, merge or move is forgotten when the " +
-		"node that made it restarts"
-	warningUnread = "splits, merges and moves are missing, because the meta shard is unavailable"
+		"node that made it restarts, and pins, drains and dead nodes are not recorded"
+	warningOnlyShards = "until you run `kiloraft upgrade finalize`, pins, drains and dead nodes are not recorded"
+	warningUnread     = "splits, merges, moves, pins, drains and dead nodes are missing, because the meta shard is " +
+		"unavailable"
 )
 
 // ShardEvents is where a node finds the events of shards.
@@ -46,7 +48,7 @@ func (s *Service) unstoredEvents(span shard.Span) (events []*pb.ShardEvent, omit
 	for _, e := range all[max(len(all)-unstoredEventsMax, 0):] {
 		if touches(span, e.Start, e.End) {
 			described := describeEvent(&e)
-			described.AgeSeconds = (now - wallTime(&e)).Seconds()
+			described.AgeSeconds = (now - wallTime(e.Unix)).Seconds()
 			events = append(events, described)
 		}
 	}
@@ -54,9 +56,7 @@ func (s *Service) unstoredEvents(span shard.Span) (events []*pb.ShardEvent, omit
 }
 
 // wallTime returns the middle of an event's second.
-func wallTime(e *shardevent.Event) time.Duration {
-	return time.Duration(e.Unix)*time.Second + time.Second/2
-}
+func wallTime(unix uint64) time.Duration { return time.Duration(unix)*time.Second + time.Second/2 }
 
 func describeEvent(e *shardevent.Event) *pb.ShardEvent {
 	return &pb.ShardEvent{Kind: string(e.Kind), Shard: uint64(e.Shard), RightShard: uint64(e.Right),
@@ -93,13 +93,13 @@ func (v *survey) readStoredEvents(ctx context.Context) storedEvents {
 }
 
 // timeOf returns the time of a stored event by this node's clock.
-func (v *survey) timeOf(e *shardevent.Event) time.Duration { return v.began - (v.wall - wallTime(e)) }
+func (v *survey) timeOf(unix uint64) time.Duration { return v.began - (v.wall - wallTime(unix)) }
 
 // reachOf returns how far back a map has to go for the stored events of the last hour. They outlast the nodes' figures.
 func (v *survey) reachOf(read storedEvents) (reach time.Duration) {
 	stored, _ := read() // findShardEvents reports the error
 	for i := range stored.Events {
-		if age := v.began - v.timeOf(&stored.Events[i]); age < kept {
+		if age := v.began - v.timeOf(stored.Events[i].Unix); age < kept {
 			reach = max(reach, age+2*stepOf(age))
 		}
 	}
@@ -109,12 +109,12 @@ func (v *survey) reachOf(read storedEvents) (reach time.Duration) {
 // findShardEvents returns the stored events in a span, and those of the last answers.
 func (v *survey) findShardEvents(read storedEvents, span shard.Span) shardEvents {
 	stored, err := read()
-	replaced := stored.Truncated && len(stored.Events) > 0 && v.timeOf(&stored.Events[0]) > v.grid.start
+	replaced := stored.Truncated && len(stored.Events) > 0 && v.timeOf(stored.Events[0].Unix) > v.grid.start
 	found := shardEvents{unread: err != nil, omitted: err != nil || replaced}
 	var all []timedEvent
 	for _, e := range stored.Events {
 		if touches(span, e.Start, e.End) {
-			all = append(all, timedEvent{describeEvent(&e), v.timeOf(&e)})
+			all = append(all, timedEvent{describeEvent(&e), v.timeOf(e.Unix)})
 		}
 	}
 	for _, n := range v.nodes {

@@ -84,6 +84,7 @@ func TestMissingEventsAreNamed(t *testing.T) {
 	}{
 		"none are missing":      {func(*cluster) {}, "", false},
 		"not finalized":         {func(c *cluster) { c.unfinalized = true }, warningNotFinalized, false},
+		"at version 15":         {func(c *cluster) { c.version15 = true }, warningOnlyShards, false},
 		"no meta shard":         {func(c *cluster) { c.storeErr = context.DeadlineExceeded }, warningUnread, true},
 		"replaced in the steps": {func(c *cluster) { c.stored.Truncated = true }, "", true},
 		"replaced earlier": {func(c *cluster) {

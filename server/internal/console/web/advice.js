@@ -9,11 +9,14 @@ import { sentence } from './format.js';
 
 // A command has plain words and words in single quotes, which may contain backquotes. Other text is never offered for copying: a
 // message may quote a key, and a shell would run what follows a semicolon in it.
-const commandPattern = /`(kiloraft (?:[\w@%+=:,./ -]|\\'|'[^']*')*)`/g;
+const commandPattern = /`(kiloraft (?:[\w@%+=:,./ -]|\\'|'[^']*')*…?)`/g;
 
-/** commandsIn returns the different commands of a message. */
+// The operator has to complete a command that ends with an ellipsis, or has a placeholder, or the label of a hidden key.
+const incompletePattern = /…$|\(hidden[-)]|( --to NODE| VALUE)$| --store STORE\//;
+
+/** commandsIn returns the different commands of a message that can be run as they are. */
 export function commandsIn(message) {
-  return [...new Set(Array.from(message.matchAll(commandPattern), (match) => match[1]))];
+  return [...new Set(Array.from(message.matchAll(commandPattern), (match) => match[1]))].filter((line) => !incompletePattern.test(line));
 }
 
 /** prose returns a message as a sentence, with its commands set as code. */

@@ -14,7 +14,10 @@ export class APIError extends Error {
   }
 }
 
-/** events has "trouble" whenever a call finds the node unreachable, or the caller without an identity. */
+/**
+ * events has "trouble" whenever a call finds the node unreachable, or the caller without an identity. It has "live" whenever the node has
+ * answered a heartbeat and is ready.
+ */
 export const events = new EventTarget();
 
 let token = '';
@@ -113,7 +116,17 @@ function failure(error, signal) {
   return error;
 }
 
+/** isOutage reports whether a call has failed because a node or a shard is unavailable, so that it may succeed later. */
+export function isOutage(error) {
+  return error.unreachable || error.code === Code.unavailable || error.code === Code.deadlineExceeded;
+}
+
+// The ways in which etcd's API, gRPC and Go say that a request has waited in vain.
+const timedOut = /etcdserver: (request timed out|no leader)|context deadline exceeded|DeadlineExceeded/;
+
 /** errorText returns what went wrong, as a clause for people. */
 export function errorText(error) {
-  return error.code === Code.permissionDenied ? 'you do not have permission to view this' : error.message.replace(/^etcdserver: /, '');
+  if (error.code === Code.permissionDenied) return 'you do not have permission to view this';
+  if (timedOut.test(error.message)) return 'the cluster did not respond in time, and a shard may have lost quorum';
+  return error.message.replace(/^(rpc error: code = \w+ desc = )?(etcdserver: )?/, '');
 }

@@ -1,17 +1,19 @@
-// The page of the cluster's events: what has happened to nodes, shards, leaders and settings.
+// The page of the cluster's events: what has happened to nodes, shards, leaders, pins and settings.
 
 import { prose } from './advice.js';
 import { call } from './api.js';
 import { fromBase64 } from './bytes.js';
 import { h, update } from './dom.js';
 import { count, dateTime, plural } from './format.js';
+import { pinnedTo } from './pin-info.js';
 import { href } from './router.js';
 import { badge, card, choice, heading, keyText, nodeLink, notice, table } from './widgets.js';
 
 const metaShard = '1';
 
-const subjects = [['', 'All'], ['nodes', 'Nodes'], ['shards', 'Shards'], ['leaders', 'Leaders'], ['settings', 'Settings']];
-const subjectOf = (event) => (event.shard_event ? 'shards' : ({ leaders: 'leaders', setting: 'settings' }[event.kind] ?? 'nodes'));
+const subjects = [['', 'All'], ['nodes', 'Nodes'], ['shards', 'Shards'], ['leaders', 'Leaders'], ['pins', 'Pins'], ['settings', 'Settings']];
+const subjectOf = (event) => (event.shard_event ? 'shards' : event.pin ? 'pins' : ({ leaders: 'leaders', setting: 'settings' }[event.kind] ?? 'nodes'));
+const tones = { silent: 'critical', dead: 'critical', restarted: 'warning', heard: 'good' };
 
 export function show(page) {
   let subject = subjects.find(([value]) => value === page.query.get('show'))?.[0] ?? '';
@@ -21,7 +23,7 @@ export function show(page) {
     list.refresh();
   }
   page.root.append(
-    heading('Events', 'Recent changes to nodes, shards, leaders and settings.', choice({ label: 'Subject', options: subjects, value: subject, onchange })),
+    heading('Events', 'Recent changes to nodes, shards, leaders, pins and settings.', choice({ label: 'Subject', options: subjects, value: subject, onchange })),
     list.region);
 }
 
@@ -42,8 +44,8 @@ function eventList(page, title, isShown) {
       empty: 'No such events are recorded.',
       columns: [
         { title: 'Time', cell: (event) => dateTime(event.unix * 1000) },
-        { title: 'Kind', wide: true, cell: ({ kind }) => badge({ silent: 'unreachable', heard: 'reachable' }[kind] ?? kind, { silent: 'critical', restarted: 'warning', heard: 'good' }[kind]) },
-        { title: 'Event', cell: describe },
+        { title: 'Kind', wide: true, cell: ({ kind }) => badge({ silent: 'unreachable', heard: 'reachable' }[kind] ?? kind, tones[kind]) },
+        { title: 'Event', cell: (event) => h('span.wraps', describe(event)) },
       ],
     })),
   });
@@ -53,7 +55,7 @@ function eventList(page, title, isShown) {
 function describe(event) {
   if (event.shard_event) return describeShards(event);
   const node = nodeLink(event.node, `Node ${event.node}`);
-  const observers = `${event.observers.length > 1 ? 'nodes' : 'node'} ${event.observers.join(', ')}`;
+  const observers = `${event.observers?.length > 1 ? 'nodes' : 'node'} ${event.observers?.join(', ')}`;
   switch (event.kind) {
     case 'joined':
       return [node, ' has joined.'];
@@ -65,6 +67,18 @@ function describe(event) {
       return [node, ` became unreachable from ${observers}.`];
     case 'heard':
       return [node, ` is reachable from ${observers} again.`];
+    case 'dead':
+      return [node, ' was declared dead.'];
+    case 'draining':
+      return [node, ' began draining.'];
+    case 'decommissioning':
+      return [node, ' began decommissioning.'];
+    case 'serving':
+      return [node, ' is back in service.'];
+    case 'pinned':
+      return ['The prefix ', keyText(fromBase64(event.pin.prefix), 60), ` was pinned to ${pinnedTo(event.pin)}.`];
+    case 'unpinned':
+      return ['The prefix ', keyText(fromBase64(event.pin.prefix), 60), ` is no longer pinned to ${pinnedTo(event.pin)}.`];
     case 'leaders':
       return [node, ' took over leadership of ', shards(event), ' from ', nodeLink(event.source_node, `node ${event.source_node}`), '.'];
     case 'setting':

@@ -1,6 +1,6 @@
 // Where the rows of the heat map go, and the labels of its keys and times.
 
-import { hasPrefix, showKey } from './bytes.js';
+import { equalBytes, hasPrefix, showKey } from './bytes.js';
 import { hasBorders, isLeaf, load, runs, samePrefix } from './heatmap-model.js';
 import { sampledBytes } from './hot-keys.js';
 
@@ -27,15 +27,16 @@ export function prefixBands(map, shown) {
 }
 
 const hottestLabels = 3;
+const tailCharactersMin = 4;
 
 /** keyLabels returns labels {kind, key, text, y} that do not overlap: the hottest keys first, then prefixes, hot keys, and the starts of rows. */
 export function keyLabels({ map, kind: requests, tops, prefix: shown }, characters) {
   const labels = [];
   const common = commonPrefix(map, shown);
-  function place(kind, key, y, distance, known) {
+  function place(kind, key, y, distance, prefix) {
     y = Math.min(Math.max(y, labelHeight / 2), tops.at(-1) - labelHeight / 2);
     if (key.length === 0 || labels.some((label) => Math.abs(label.y - y) < distance)) return false;
-    return labels.push({ kind, key, y, text: labelText(key, [common, known], characters, kind === 'hot' && key.length >= sampledBytes.heatMap) });
+    return labels.push({ kind, key, y, prefix });
   }
   const middle = (first, end) => (tops[first] + tops[end]) / 2;
   const close = labelHeight - 3;
@@ -53,7 +54,15 @@ export function keyLabels({ map, kind: requests, tops, prefix: shown }, characte
     const tall = tops[i + 1] - tops[i] >= labelHeight - 6;
     place('start', row.start, tall ? middle(i, i + 1) : tops[i], tall ? close : 2 * labelHeight, row.prefix);
   });
-  return labels.sort((a, b) => a.y - b.y);
+
+  // A reader takes a label for a part of the prefix whose label is above it.
+  let above = shown;
+  return labels.sort((a, b) => a.y - b.y).map(({ kind, key, y, prefix }) => {
+    const known = kind === 'prefix' ? [common] : [prefix.length > common.length ? common : shown, ...(equalBytes(prefix, above) ? [prefix] : [])];
+    if (kind === 'prefix') above = key;
+    else if (!hasPrefix(key, above)) above = shown;
+    return { kind, key, y, text: labelText(key, prefix, known, characters, kind === 'hot' && key.length >= sampledBytes.heatMap) };
+  });
 }
 
 // commonPrefix returns the longest prefix that nearly all rows have, like /registry/. It tells no label from another.
@@ -67,15 +76,18 @@ function commonPrefix(map, shown) {
   return shown;
 }
 
-// labelText fits a key into so many characters. It leaves out what the reader knows, one prefix after the other, and then the middle.
-function labelText(key, knownPrefixes, characters, cut) {
+// labelText fits a key into so many characters. It leaves out what the reader knows, one prefix after the other, and then the middle,
+// of which the key's own prefix loses the least.
+function labelText(key, prefix, knownPrefixes, characters, cut) {
   const mark = cut ? '…' : '';
   let text = [...showKey(key), ...mark];
   for (const known of knownPrefixes) {
     if (text.length > characters && known.length > 1 && known.length < key.length && hasPrefix(key, known)) text = ['…', ...showKey(key.subarray(known.length)), ...mark];
   }
   if (text.length <= characters) return text.join('');
-  const head = Math.floor(characters / 2) - 1;
+  const half = Math.floor(characters / 2) - 1;
+  const name = [...showKey(key.subarray(prefix.length)), ...mark].length;
+  const head = name < characters - half ? half : Math.max(half, Math.min(text.length - name, characters - 1 - tailCharactersMin));
   return [...text.slice(0, head), '…', ...text.slice(head + 1 - characters)].join('');
 }
 

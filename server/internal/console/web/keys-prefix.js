@@ -40,6 +40,7 @@ export function prefixPanel(place, signal) {
 }
 
 async function usageView(place, usage, signal) {
+  if (!usage) return h('p.muted', 'The size is unknown while some of these keys are unavailable.');
   const mark = about(usage.exact);
   const largest = await Promise.all(usage.children.slice(0, largestRows).map((child) => refine(place, child, signal)));
   const figure = (value, name) => h('div', h('dt', name), h('dd', value));
@@ -61,7 +62,8 @@ function largestTable(place, usage, largest) {
     { name: h('span.muted', 'other prefixes'), keys: sum('keys'), bytes: sum('bytes'), ...precision },
     { name: h('span.muted', 'keys at this level'), keys: usage.direct_keys, bytes: usage.direct_bytes, ...precision },
   ].filter((item) => number(item.keys) > 0);
-  const fraction = (item) => number(item.bytes) / number(usage.bytes);
+  const all = items.reduce((total, item) => total + number(item.bytes), 0); // not usage.bytes: some items were counted again
+  const fraction = (item) => number(item.bytes) / all;
   return table({
     label: 'The largest prefixes',
     items,

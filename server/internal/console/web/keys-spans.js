@@ -42,9 +42,21 @@ export function covers(spans, span) {
   return clip(spans, span).some((part) => equalSpans(part, span));
 }
 
+/** without returns the parts of ordered spans that lie outside other ordered ones. */
+export function without(spans, holes) {
+  if (holes.length === 0) return spans;
+  const gaps = [zero, ...holes.map(({ end }) => end)].map((start, i) => ({ start, end: holes[i]?.start ?? null })).filter(({ start }) => start);
+  return spans.flatMap((span) => clip(gaps, span));
+}
+
 /** readableSpans returns what the user of a session may read, in order. */
 export function readableSpans(session) {
-  return (session.readable ?? []).map(({ key, range_end: end }) => {
+  return spansOf(session.readable ?? []);
+}
+
+/** spansOf is the inverse of rangeOf, for a list. */
+export function spansOf(ranges) {
+  return ranges.map(({ key, range_end: end }) => {
     const start = key ? fromBase64(key) : zero;
     return !end ? keySpan(start) : { start, end: end === toBase64(zero) ? null : fromBase64(end) };
   });

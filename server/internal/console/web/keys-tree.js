@@ -7,6 +7,7 @@ import { fill, h, svg } from './dom.js';
 import { clock, compact, count, number, plural, sentence, size } from './format.js';
 import { childOf, clip, covers, keySpan, prefixSpan } from './keys-spans.js';
 import { about, readUsage, refine } from './keys-usage.js';
+import { afterOutage } from './poll.js';
 import { keyText, meter } from './widgets.js';
 
 const pageRows = 50; // List answers with one more
@@ -14,18 +15,23 @@ const listMilliseconds = 60_000; // each child may take a read of its own
 const largestChildren = 200; // whose sizes come with those of their parent; each other one takes a call
 
 /** entries yields {prefix} or {key} for what lies one level below a prefix, from a key on: a page, and the start of the next. */
-async function* entries(place, parent, from, signal) {
+async function* entries({ place, outages }, parent, from, signal) {
   const level = { prefix: toBase64(parent), delimiter: toBase64(Uint8Array.of(place.separator)) };
-  for (const span of clip(place.readable, prefixSpan(parent))) {
+  for (const span of outages.around(clip(place.readable, prefixSpan(parent)))) {
     const [rest] = from ? clip([span], { start: from, end: null }) : [];
     if (!rest) continue;
     const request = { ...level, start: toBase64(rest.start), end: rest.end && toBase64(rest.end) };
-    for (const child of await call('List', request, { signal, timeout: listMilliseconds })) {
+    for (const child of await outages.during(call('List', request, { signal, timeout: listMilliseconds }))) {
       const key = fromBase64(child.key);
       yield child.is_prefix ? { prefix: key } : { key };
       if (child.is_prefix) from = prefixSpan(key).end; // it may have keys in the next span, too
     }
   }
+}
+
+/** usageOf is readUsage, but null for a prefix that has unavailable keys. */
+async function usageOf({ place, outages }, prefix, top, signal) {
+  return outages.within(prefixSpan(prefix)).length > 0 ? null : outages.during(readUsage(place, prefix, top, signal));
 }
 
 /** View has the pages and the open prefixes of a tree, as Place.view does, and reports their changes. */
@@ -74,6 +80,7 @@ class Level {
   #sought; // a key to reveal once the page is listed
   #loading;
   #usage; // a promise
+  #measuring; // ends the read of #usage
 
   // row is that of the prefix in the level above, or null for the root.
   constructor(shared, prefix, row, from, signal) {
@@ -84,10 +91,11 @@ class Level {
   }
 
   refresh() {
-    const { place, showUsage } = this.shared;
-    this.#usage = readUsage(place, this.prefix, largestChildren, this.signal);
+    this.#measuring?.abort();
+    const signal = AbortSignal.any([this.signal, (this.#measuring = new AbortController()).signal]);
+    this.#usage = usageOf(this.shared, this.prefix, largestChildren, signal);
     if (this.row) this.#usage.then((usage) => this.row.showSize(usage), () => {}); // showPage reports the error
-    else showUsage(this.#usage);
+    else this.shared.showUsage(this.#usage);
     return this.#showPage();
   }
 
@@ -102,6 +110,7 @@ class Level {
     this.#loading?.abort();
     const signal = AbortSignal.any([this.signal, (this.#loading = new AbortController()).signal]);
     const hadFocus = this.#foot.contains(document.activeElement);
+    if (this.#list.contains(document.activeElement)) this.shared.refocus = document.activeElement.closest('.keys-row').dataset.entry;
     fill(this.#list);
     fill(this.#foot);
     this.element.ariaBusy = true;
@@ -121,6 +130,7 @@ class Level {
       const missing = this.element.ariaBusy ? 'the keys' : 'the sizes';
       this.element.ariaBusy = null;
       this.#foot.append(h('p.problem', { role: 'status' }, sentence(`${missing} could not be read: ${errorText(error)}`), ' ', button('Try again', () => this.refresh())));
+      afterOutage(error, signal, () => (this.row ? this.refresh() : this.shared.refresh()));
     }
   }
 
@@ -130,13 +140,21 @@ class Level {
     // The root may end within a name, which is then shown whole.
     const hidden = this.prefix.at(-1) === place.separator ? this.prefix.length : place.parentOf(this.prefix).length;
     const rows = [];
-    for await (const { prefix, key } of entries(place, this.prefix, this.#starts.at(-1), signal)) {
+    for await (const { prefix, key } of entries(this.shared, this.prefix, this.#starts.at(-1), signal)) {
       signal.throwIfAborted();
       if (this.#list.childElementCount === pageRows) return { rows, next: prefix ?? key };
       if (prefix) rows.push(new PrefixRow(this.shared, prefix, hidden, signal));
       this.#list.append(prefix ? rows.at(-1).element : keyRow(this.shared, key, hidden));
+      this.#restoreFocus(this.#list.lastChild.firstChild);
     }
     return { rows };
+  }
+
+  // restoreFocus gives a new row the focus that it had before the list was read again, unless the user has moved on.
+  #restoreFocus(row) {
+    if (row.dataset.entry !== this.shared.refocus) return;
+    this.shared.refocus = undefined;
+    if (document.activeElement === document.body) row.firstChild.focus({ preventScroll: true });
   }
 
   /** reveal scrolls to the chosen key's row. If this page ends before the key or begins after it, the list may begin at the key. */
@@ -164,14 +182,16 @@ class Level {
       row.parentBytes = number(usage?.bytes);
       row.showSize(child);
     }
-    for (const [row, child] of children) row.showSize(await (child ? refine(place, child, signal) : readUsage(place, row.prefix, 1, signal)));
+    for (const [row, child] of children) row.showSize(await (child ? refine(place, child, signal) : usageOf(this.shared, row.prefix, 1, signal)));
   }
 
   #pager(next) {
     const first = this.#starts.length === 1;
     const whole = covers(this.shared.place.readable, prefixSpan(this.prefix));
+    const none = this.shared.outages.within(prefixSpan(this.prefix)).length > 0 ? 'No keys are available.'
+      : !first ? 'No more keys.' : whole ? 'No keys.' : 'No keys that you have permission to read.';
     return [
-      this.#list.childElementCount === 0 && h('p.muted', !first ? 'No more keys.' : whole ? 'No keys.' : 'No keys that you have permission to read.'),
+      this.#list.childElementCount === 0 && h('p.muted', none),
       !first && button(this.#starts.length === 2 ? '‹ First' : '‹ Previous', () => this.#turn(this.#starts.slice(0, -1))),
       next && button('Next ›', () => this.#turn([...this.#starts, next])),
     ];
@@ -190,7 +210,7 @@ class PrefixRow {
       icon('M6 4l4 4-4 4'), nameText(prefix.subarray(hidden)), this.#figures);
     const link = h('a.keys-open', { href: shared.place.href({ prefix }), title: 'Go to this prefix', 'aria-label': `Go to ${formatKey(prefix, 120)}` },
       icon('M3 8h10M9 4l4 4-4 4'));
-    this.element = h('li', h('.keys-row', this.toggle, link));
+    this.element = h('li', h('.keys-row', { 'data-entry': `prefix ${toBase64(prefix)}` }, this.toggle, link));
     if (shared.view.opened(prefix)) this.open();
   }
 
@@ -226,8 +246,13 @@ class PrefixRow {
 
 function keyRow({ place, chosen }, key, hidden) {
   const name = nameText(key.length > hidden ? key.subarray(hidden) : key); // a key may equal its prefix
-  return h('li', h('.keys-row',
-    h('a.keys-name', { href: place.href({ key }), 'data-key': toBase64(key), 'aria-current': Boolean(chosen && equalBytes(chosen, key)) }, icon('M8 7.9v.2'), name)));
+  const attributes = { href: place.href({ key }), 'data-key': toBase64(key), 'aria-current': Boolean(chosen && equalBytes(chosen, key)), onclick: stayIfCurrent };
+  return h('li', h('.keys-row', { 'data-entry': `key ${toBase64(key)}` }, h('a.keys-name', attributes, icon('M8 7.9v.2'), name)));
+}
+
+// stayIfCurrent keeps a second click from adding a step to the browser's history.
+function stayIfCurrent(event) {
+  if (this.ariaCurrent === 'true' && !(event.ctrlKey || event.metaKey || event.shiftKey || event.altKey)) event.preventDefault();
 }
 
 // nameText has a title, because a row is one line and may clip it.
@@ -269,19 +294,22 @@ function onkeydown(event) {
 }
 
 /**
- * tree returns {element, mark(key, {mayTurn})}; with mayTurn it goes to the key's page. It passes a promise of the root's usage to
- * showUsage whenever it reads that, and each new Place.view to onView.
+ * tree returns {element, refresh(), mark(key, {mayTurn})}; with mayTurn it goes to the key's page. It passes a promise of the root's usage
+ * to showUsage whenever it reads that, and each new Place.view to onView.
  */
-export function tree(place, showUsage, onView, signal) {
-  const shared = { place, showUsage, view: new View(place, onView), chosen: place.key, mayTurn: false };
+export function tree(place, { outages, showUsage, onView }, signal) {
+  const shared = { place, outages, showUsage, refresh, view: new View(place, onView), chosen: place.key, mayTurn: false };
   const root = new Level(shared, place.prefix, null, place.view.from, signal);
   const readAt = h('span', `As of ${clock(Date.now())}`);
-  const refresh = () => {
+  const unavailable = h('.keys-outages', { role: 'status' }, outages.notice(place.prefix));
+  function refresh() {
     readAt.textContent = `As of ${clock(Date.now())}`;
+    fill(unavailable, outages.notice(place.prefix));
     root.refresh();
-  };
+  }
   return {
-    element: [h('.keys-tree', { onkeydown }, root.element), h('.keys-as-of.muted.small', readAt, h('button.quiet', { type: 'button', onclick: refresh }, 'Refresh'))],
+    refresh,
+    element: [unavailable, h('.keys-tree', { onkeydown }, root.element), h('.keys-as-of.muted.small', readAt, h('button.quiet', { type: 'button', onclick: refresh }, 'Refresh'))],
     mark(key, { mayTurn }) {
       Object.assign(shared, { chosen: key, mayTurn });
       const chosen = key && toBase64(key);

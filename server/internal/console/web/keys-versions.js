@@ -7,6 +7,7 @@ import { fill, h } from './dom.js';
 import { count, sentence, size } from './format.js';
 import { diffView } from './keys-diff.js';
 import { formatsOf, valueView } from './keys-value.js';
+import { afterOutage } from './poll.js';
 import { badge } from './widgets.js';
 
 const rowsMax = 200;
@@ -38,7 +39,8 @@ export function versionList(key, newest, signal) {
     } catch (error) {
       if (signal.aborted) return;
       if (!(error instanceof APIError)) throw error;
-      const again = () => element.replaceWith(versionList(key, newest, signal));
+      const again = () => element.isConnected && element.replaceWith(versionList(key, newest, signal));
+      afterOutage(error, signal, again);
       fill(foot, h('p.problem', { role: 'status' }, sentence(errorText(error)), ' ', h('button', { type: 'button', onclick: again }, 'Try again')));
     }
     element.ariaBusy = null;
@@ -97,6 +99,7 @@ function putRow(key, put, open, signal) {
       if (own.aborted) return;
       if (!(error instanceof APIError)) throw error;
       fill(body, h('p.problem', sentence(errorText(error))));
+      afterOutage(error, own, () => ontoggle.call(this));
     }
     body.ariaBusy = null;
   }

@@ -8,9 +8,11 @@ import { equalBytes, formatKey, fromBase64, parseKey, toBase64 } from './bytes.j
 import { fill, h } from './dom.js';
 import { sentence } from './format.js';
 import { keyPanel } from './keys-key.js';
+import { Outages } from './keys-outages.js';
 import { prefixPanel } from './keys-prefix.js';
 import { ancestorsOf, clip, covers, equalSpans, keySpan, prefixSpan, rangeOf, readableSpans } from './keys-spans.js';
 import { tree } from './keys-tree.js';
+import { afterOutage } from './poll.js';
 import { href } from './router.js';
 import { heading, keyText, notice } from './widgets.js';
 
@@ -92,13 +94,12 @@ class Pane {
     Object.assign(this, { element, pageSignal });
   }
 
-  /** show reports whether it has called build(signal). */
+  /** show calls build(signal), unless the pane has this identity already. */
   show(identity, build) {
-    if (identity === this.identity) return false;
+    if (identity === this.identity) return;
     this.#ended?.abort();
     [this.identity, this.#ended] = [identity, new AbortController()];
     fill(this.element, build(AbortSignal.any([this.pageSignal, this.#ended.signal])));
-    return true;
   }
 }
 
@@ -113,6 +114,7 @@ export function show(page) {
     h('.keys-detail', keyPane.element, prefixPane.element));
   let place = new Place({ query: new URLSearchParams(), session: page.session });
   let shownTree, shownPrefix;
+  const outages = new Outages(() => shownTree?.refresh(), page.signal);
 
   function changeSeparator() {
     location.hash = place.href({ separatorText: separator.value });
@@ -141,9 +143,9 @@ export function show(page) {
     layout.hidden = place.readable.length === 0;
     fill(problem, layout.hidden && notice('info', 'You do not have permission to read any keys. Ask a user with the root role for access.'));
     if (layout.hidden) return;
-    // A link that only opens or closes a key leaves the tree as it is.
+    // A link that only opens or closes a key leaves the tree as it is, also if that key is open already.
     const namesView = place.isBrowsed;
-    if (!namesView && before.isBrowsed && listOf(before) === listOf(place) && `${before.key}` !== `${place.key}`) {
+    if (!namesView && before.isBrowsed && listOf(before) === listOf(place) && (before.key || place.key)) {
       place.view = before.view;
       page.setAddress(place.address);
     }
@@ -159,16 +161,17 @@ export function show(page) {
     // The prefix's panel stays while a key is shown, so that its list of changes is there on the way back.
     prefixPane.element.hidden = key !== null;
     prefixPane.show(listOf(place), (signal) => (shownPrefix = prefixPanel(place, signal)).element);
-    treePane.show(treeOf(place), (signal) => (shownTree = tree(place, shownPrefix.showUsage, (view) => remember({ view }), signal)).element);
-    const newKey = keyPane.show(keyOf(place), (signal) => key && keyPanel(place, page, (format) => remember({ format }), signal));
+    const onView = (view) => remember({ view });
+    treePane.show(treeOf(place), (signal) => (shownTree = tree(place, { outages, showUsage: shownPrefix.showUsage, onView }, signal)).element);
+    keyPane.show(keyOf(place), (signal) => key && keyPanel(place, page, (format) => remember({ format }), signal));
     shownTree.mark(key, { mayTurn: !namesView });
     // A link that has led here may be gone or hidden by now, and the keyboard's focus with it.
-    if (newKey && moveFocus && !(page.root.contains(document.activeElement) && document.activeElement.checkVisibility())) {
+    if (moveFocus && !(page.root.contains(document.activeElement) && document.activeElement.checkVisibility())) {
       (key ? keyPane.element.querySelector('h2') : path.lastChild).focus();
     }
   }
 
-  page.root.append(heading('Keys', 'Browse by prefix, read values and their versions, and watch changes.', searchForm(() => place, page.signal)), problem, layout);
+  page.root.append(heading('Keys', 'Browse by prefix, read values and their versions, and watch changes.', searchForm(() => place, outages, page.signal)), problem, layout);
   navigate(false);
   return () => navigate(true);
 }
@@ -182,34 +185,52 @@ function crumbs(place) {
   });
 }
 
-function searchForm(currentPlace, signal) {
+function searchForm(currentPlace, outages, pageSignal) {
   const problem = h('p.problem.small', { id: 'keys-search-problem', role: 'status' });
   const input = h('input.mono', {
     type: 'search', name: 'key', placeholder: 'Key or prefix', 'aria-label': 'Key or prefix', 'aria-describedby': problem.id,
-    autocomplete: 'off', autocapitalize: 'off', spellcheck: 'false', oninput: () => complain(''),
+    autocomplete: 'off', autocapitalize: 'off', spellcheck: 'false', oninput: cancel,
   });
+  let searching;
+  addEventListener('hashchange', cancel, { signal: pageSignal });
 
   function complain(text) {
     problem.textContent = text;
     input.ariaInvalid = text !== '';
   }
 
-  async function onsubmit(event) {
-    event.preventDefault();
+  // A search ends when the user types something else or goes elsewhere.
+  function cancel() {
+    searching?.abort();
+    complain('');
+  }
+
+  async function search() {
+    searching?.abort();
+    const signal = AbortSignal.any([pageSignal, (searching = new AbortController()).signal]);
     try {
-      location.hash = await find(currentPlace(), readKey(input.value), signal);
+      const address = await outages.during(find(currentPlace(), readKey(input.value), outages, signal));
+      complain('');
+      location.hash = address;
     } catch (error) {
-      if (!signal.aborted) complain(sentence(errorText(error)));
+      if (signal.aborted) return;
+      complain(sentence(errorText(error)));
+      afterOutage(error, signal, search);
     }
+  }
+
+  function onsubmit(event) {
+    event.preventDefault();
+    search();
   }
 
   return h('form.keys-search', { role: 'search', onsubmit }, input, h('button', { type: 'submit' }, 'Go'), problem);
 }
 
 // find returns the address for what a user has typed: the key, also a deleted one, or else the prefix, or else the keys that follow it.
-async function find(place, typed, signal) {
-  const [span] = clip(place.readable, prefixSpan(typed));
-  if (typed.length === 0 || !span) return place.href({ prefix: typed });
+async function find(place, typed, outages, signal) {
+  const [span] = outages.around(clip(place.readable, prefixSpan(typed)));
+  if (typed.length === 0 || !span || outages.within(keySpan(typed)).length > 0) return place.href({ prefix: typed });
   const { header, kvs: [first] = [] } = await etcd('kv/range', { ...rangeOf(span), limit: 1, keys_only: true }, { signal });
   if (first && equalBytes(fromBase64(first.key), typed)) return place.href({ prefix: place.parentOf(typed), key: typed });
   if (!first && typed.at(-1) !== place.separator) return place.href({ prefix: place.parentOf(typed), from: typed, key: typed });

@@ -6,6 +6,7 @@ import { errorText, etcd, hasToken, setToken } from './api.js';
 import { formatName } from './bytes.js';
 import { h } from './dom.js';
 import { sentence } from './format.js';
+import { afterOutage } from './poll.js';
 
 /** userControls returns the caller's name and a button for the header. It calls onLogin once a token is set. */
 export function userControls(session, { onLogin, onLogout }) {
@@ -37,9 +38,12 @@ export function loginForm({ session, reason, onLogin, onCancel }) {
   const password = h('input', { id: 'login-password', name: 'password', type: 'password', autocomplete: 'current-password', required: true });
   const problem = h('p.problem', { id: 'login-problem', role: 'alert' }, reason);
   const button = h('button.primary', { type: 'submit' }, 'Log in');
+  let attempt;
 
   async function onsubmit(event) {
     event.preventDefault();
+    attempt?.abort();
+    attempt = new AbortController();
     button.disabled = true;
     problem.textContent = '';
     try {
@@ -48,6 +52,7 @@ export function loginForm({ session, reason, onLogin, onCancel }) {
     } catch (error) {
       problem.textContent = /invalid user ID or password/.test(error.message) ? 'Incorrect user name or password.' : sentence(errorText(error));
       password.select();
+      afterOutage(error, attempt.signal, () => (problem.textContent = 'The node is available again. Log in once more.')); // only the user sends a password
     } finally {
       button.disabled = false;
     }

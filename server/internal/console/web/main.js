@@ -40,6 +40,7 @@ async function heartbeat() {
   setCondition(answer.not_ready || answer.undecided ? 'no-majority' : 'live', answer);
   if (answer.undecided) return;
   if (!before || identity(before) !== identity(session)) showSession();
+  else if (condition === 'live') events.dispatchEvent(new Event('live'));
 }
 
 function identity({ auth_enabled, admitted, user, root, monitor, readable }) {

@@ -3,26 +3,26 @@
 import { h } from './dom.js';
 import { count, elapsed, number, percent, size } from './format.js';
 import { href } from './router.js';
-import { badge, meter, nodeLink, table } from './widgets.js';
+import { badge, meter, nodeLink, table, wrappable } from './widgets.js';
 
 export function nodeTable(nodes) {
   const ifLive = (cell) => (node) => (node.live ? cell(node) : '–');
-  return table({
+  return h('.nodes', table({
     label: 'Nodes',
     items: nodes,
     columns: [
       { title: 'Node', cell: (node) => h('strong', nodeLink(node.id)) },
-      { title: 'Address', cell: (node) => [h('span.mono', node.address), node.name && h('.small', node.name), node.locality && h('.muted.small', node.locality)] },
+      { title: 'Address', cell: (node) => h('.wraps', h('span.mono', wrappable(node.address)), node.name && h('.small', node.name), node.locality && h('.muted.small', node.locality)) },
       { title: 'State', cell: nodeState },
       { title: 'Replicas', numeric: true, wide: true, cell: (node) => h('a', { href: href('shards', { node: node.id }) }, node.live ? count(node.shards) : 'list') },
       { title: 'Leaders', numeric: true, cell: ifLive((node) => count(node.leaders)) },
-      { title: 'Store', numeric: true, wide: true, cell: ifLive((node) => size(node.bytes)) },
-      { title: 'Disk used', wide: true, cell: ifLive(diskUse) },
-      { title: 'CPU used', wide: true, cell: ifLive(({ processors: cpu }) => (cpu ? gauge(number(cpu.used) / cpu.count, `of ${count(cpu.count)}`) : '–')) },
-      { title: 'Uptime', numeric: true, wide: true, cell: ifLive((node) => elapsed(node.uptime_seconds)) },
-      { title: 'Version', wide: true, cell: ifLive((node) => h('span.muted', node.version)) },
+      { title: 'Store', numeric: true, widest: true, cell: ifLive((node) => size(node.bytes)) },
+      { title: 'Disk used', widest: true, cell: ifLive(diskUse) },
+      { title: 'CPU used', widest: true, cell: ifLive(({ processors: cpu }) => (cpu ? gauge(number(cpu.used) / cpu.count, `of ${count(cpu.count)}`) : '–')) },
+      { title: 'Uptime', numeric: true, cell: ifLive((node) => elapsed(node.uptime_seconds)) },
+      { title: 'Version', cell: ifLive((node) => h('span.muted', node.version)) },
     ],
-  });
+  }));
 }
 
 export function nodeState(node) {

@@ -2,7 +2,7 @@
 //
 // Invariant: figures are either the answer to the last call, which is recent, or are marked as old with their time.
 
-import { APIError, errorText } from './api.js';
+import { APIError, errorText, events, isOutage } from './api.js';
 import { h } from './dom.js';
 import { clock, sentence } from './format.js';
 
@@ -80,6 +80,14 @@ export function poll({ signal, region, followers = [], every = 5000, patience = 
   region?.setAttribute('aria-busy', 'true');
   refresh();
   return handle;
+}
+
+/**
+ * afterOutage is for a call that no poll repeats. If its error is an outage, it calls retry once, at the node's next live heartbeat. So no
+ * message about an outage outlasts it. The signal cancels that.
+ */
+export function afterOutage(error, signal, retry) {
+  if (isOutage(error)) events.addEventListener('live', () => retry(), { once: true, signal });
 }
 
 /** refreshAll refreshes every part of the page, because the node has gone or is back. */

@@ -19,6 +19,7 @@ export const pages = [
   { name: 'heatmap', title: 'Heat map', module: './heatmap.js' },
   { name: 'callers', title: 'Callers', module: './callers.js' },
   { name: 'shards', title: 'Shards', module: './shards.js' },
+  { name: 'pins', title: 'Pins', module: './pins.js' },
   { name: 'keys', title: 'Keys', module: './keys.js', anyUser: true },
   { name: 'limits', title: 'Limits', module: './limits.js' },
   { name: 'operations', title: 'Operations', module: './operations.js' },

@@ -2,12 +2,13 @@
 
 import { placementText } from './advice.js';
 import { call } from './api.js';
-import { formatKey } from './bytes.js';
+import { formatKey, fromBase64 } from './bytes.js';
 import { command, commandLine } from './command.js';
 import { h, update } from './dom.js';
 import { count, elapsed, number, percent, plural, rate, sentence, size } from './format.js';
 import { hotKeyLink, sampledBytes } from './hot-keys.js';
 import { ancestorsOf, covers, nextKey, prefixSpan } from './keys-spans.js';
+import { pinnedTo } from './pin-info.js';
 import { href } from './router.js';
 import { bound, isMeta, leaderOf, members, roleOf, troubles, userKey } from './shard-info.js';
 import { badge, card, facts, heading, keyText, meter, nodeLink, notice, table } from './widgets.js';
@@ -37,7 +38,7 @@ export function showShard(page, id) {
       update(content,
         h('.columns', card('Keys and load', summary(shard)), card('Hot keys', hotKeys(shard))),
         card('Replicas', replicas(shard)),
-        h('.columns', card('Placement', placement(explanation)), card('Commands', commands(shard))));
+        h('.columns', card('Placement', placement(explanation)), card('Commands', commands(shard, explanation))));
     },
   });
 }
@@ -53,6 +54,7 @@ function summary(shard) {
     meta && ['Contents', 'Cluster metadata: nodes, shards, settings, users and leases.'],
     !meta && ['Start', [bound(shard, 'start', 256), hasBorder && !mergeable && [' ', h('span', { title: 'Placement never merges across this boundary.' }, badge('kept'))]]],
     !meta && ['End', bound(shard, 'end', 256)],
+    shard.pin && ['Pin', [h('a', { href: href('pins') }, keyText(fromBase64(shard.pin.prefix))), ` is pinned to ${pinnedTo(shard.pin)}`]],
     ['Size', meta ? size(shard.bytes) : [`about ${size(shard.bytes)} in `, h('a', { href: keysOf(shard) }, plural(shard.keys, 'key'))]],
     leader && ['Reads', rate(leader.reads_per_second)],
     leader && ['Writes', [rate(leader.writes_per_second), h('span.muted', ` with ${size(leader.bytes_written_per_second)}/s`)]],
@@ -115,12 +117,12 @@ function replicas(shard) {
       { title: 'Node', cell: ({ member }) => nodeLink(member.node) },
       { title: 'Role', cell: ({ member }) => roleOf(shard, member) },
       { title: 'State', cell: (item) => replicaState(item, leader) },
-      { title: 'Replica', numeric: true, wide: true, cell: ({ member }) => member.id },
-      { title: 'Term', numeric: true, wide: true, cell: reported((r) => count(r.term)) },
+      { title: 'Replica', numeric: true, widest: true, cell: ({ member }) => member.id },
+      { title: 'Term', numeric: true, widest: true, cell: reported((r) => count(r.term)) },
       { title: 'Last index', numeric: true, wide: true, cell: reported((r) => count(r.last)) },
       { title: 'Committed', numeric: true, wide: true, cell: reported((r) => count(r.commit)) },
       { title: 'Applied', numeric: true, cell: reported((r) => count(r.applied)) },
-      { title: 'Raft log', numeric: true, wide: true, cell: reported((r) => size(r.log_bytes)) },
+      { title: 'Raft log', numeric: true, widest: true, cell: reported((r) => size(r.log_bytes)) },
     ],
   });
 }
@@ -148,11 +150,15 @@ function placement({ lines = [] }) {
   }));
 }
 
-function commands(shard) {
+function commands(shard, { lines = [] }) {
   const { id, start } = shard.descriptor;
   const leader = leaderOf(shard);
-  const follower = leader && members(shard).find((member) => roleOf(shard, member) === 'voter' && leader.progress?.some((p) => p.replica === member.id && p.active));
-  const border = !isMeta(shard) && userKey(start).length > 0 && userKey(start);
+  const follows = (member) => roleOf(shard, member) === 'voter' && leader.progress?.some((p) => p.replica === member.id && p.active);
+  const isLeaving = (member) => lines.some((line) => line.startsWith(`replica ${member.id} on node ${member.node}: voter, its node is`));
+  const choosesLeader = shard.pin?.leader || shard.pin?.leader_locality; // placement would undo a transfer
+  const follower = leader && !choosesLeader && members(shard).find((member) => follows(member) && !isLeaving(member));
+  const isPinBoundary = lines.some((line) => /^merge with shard \d+ before it: .* is pinned, and needs shards of its own/s.test(line));
+  const border = !isMeta(shard) && !isPinBoundary && userKey(start).length > 0 && userKey(start);
   return [
     command(commandLine('shard', 'show', id), 'Show the shard in a terminal'),
     follower && command(commandLine('shard', 'transfer-leader', id, '--to', follower.node), `Transfer leadership to node ${follower.node}`),

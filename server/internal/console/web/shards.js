@@ -4,6 +4,7 @@ import { call } from './api.js';
 import { parseKey, toBase64 } from './bytes.js';
 import { h, update } from './dom.js';
 import { compact, count, number, plural, size } from './format.js';
+import { pinnedTo } from './pin-info.js';
 import { href } from './router.js';
 import { isID, showShard } from './shard.js';
 import { bound, isMeta, leaderOf, members, roleOf, troubles } from './shard-info.js';
@@ -104,16 +105,20 @@ function shardTable(shards, silent, order, label, empty) {
     empty,
     columns: [
       { title: 'ID', cell: ({ descriptor: { id } }) => h('a.shard-id', { href: href(`shards/${id}`), 'aria-label': `Shard ${id}` }, id) },
-      { title: 'Start', cell: (shard) => [isMeta(shard) ? h('span.muted', '(meta shard)') : bound(shard, 'start', 80), h('.narrow', troubles(shard))] },
+      { title: 'Start', cell: (shard) => [isMeta(shard) ? h('span.muted', '(meta shard)') : bound(shard, 'start', 80), pinMark(shard), h('.narrow', troubles(shard))] },
       { title: 'End', widest: true, cell: (shard) => !isMeta(shard) && bound(shard, 'end', 80) },
       { title: 'State', wide: true, cell: state },
-      { title: 'Nodes', cell: (shard) => h('span.nowrap', members(shard).map((member) => nodeChip(member.node, roleOf(shard, member), silent.includes(member.node)))) },
+      { title: 'Nodes', cell: (shard) => h('.node-chips', members(shard).map((member) => nodeChip(member.node, roleOf(shard, member), silent.includes(member.node)))) },
       { title: 'Keys', numeric: true, widest: true, cell: (shard) => (isMeta(shard) ? '–' : quiet(count(shard.keys))) },
       { title: 'Size', numeric: true, widest: order === 'reads' || order === 'writes', cell: (shard) => quiet(size(shard.bytes)) },
       { title: 'Reads/s', numeric: true, widest: order !== 'reads', cell: load('reads_per_second') },
       { title: 'Writes/s', numeric: true, widest: order !== 'writes', cell: load('writes_per_second') },
     ],
   });
+}
+
+function pinMark({ pin }) {
+  return pin && [' ', h('a', { href: href('pins'), title: `Pinned to ${pinnedTo(pin)}` }, badge('pinned', 'info'))];
 }
 
 // quiet greys a zero, so that the shards with data or load stand out.
