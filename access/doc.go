@@ -1,6 +1,7 @@
 // Package access decides who may do what, and how much. Its code is in these packages:
 //
 //	auth        users, roles and permissions
+//	revocation  the list of revoked certificates
 //	limits      the limits that an operator sets for prefixes and users
 //	quota       decides which prefixes have reached their limits on keys and bytes
 //	ratelimit   enforces the limits on rates

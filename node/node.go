@@ -130,6 +130,8 @@ type Config struct {
 	ExpiringClients func() []*pb.ExpiringClient
 	// UnprotectedFiles returns the paths of kept data that the key of an encrypted store does not protect.
 	UnprotectedFiles func() []string
+	// Certificates returns all certificates of the node's ports.
+	Certificates func() []*pb.PortCertificates
 }
 
 // RaftConfig is the part of raftgroup.Config that a node passes on.

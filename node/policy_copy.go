@@ -13,6 +13,9 @@ package node
 // With authentication off a copy never expires, so that a cluster without users pays nothing for them, neither reads nor
 // availability. Therefore switching it on needs every node, and a node syncs its copy before it answers.
 //
+// The policy also has the revoked certificates. These depend on no lease, only on what the node has heard of
+// (server/internal/authn/revoked.go).
+//
 // A change asks only members. So a read makes a copy valid only if the node was a member before the read began:
 //
 //	the store has   the copy at the start

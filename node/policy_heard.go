@@ -61,10 +61,11 @@ func (c *PolicyCopy) metaLoaded() {
 	}
 }
 
-// catchUp reads the record until the copy has the number that the node has heard of.
+// catchUp reads the record until the copy has the number that the node has heard of. It does so also while
+// authentication is off, because the change may have revoked a certificate.
 func (c *PolicyCopy) catchUp() {
 	heard := c.heard.Sequence()
-	if _, sequence, _ := c.Held(); c.catchingUp || !policyseq.Outdated(sequence, heard) {
+	if c.catchingUp || c.held.Load().record.Sequence >= heard {
 		return
 	}
 	c.catchingUp = true

@@ -35,6 +35,8 @@ type ReportQuery struct {
 	ExplainNode  shard.NodeID
 	// Quotas asks for the node's ID and its tallies, in place of all else.
 	Quotas *pb.QuotaPoll
+	// Certificates adds those of the node's ports. It needs cluster version 16.
+	Certificates bool
 	// Differences are those of the node whose Arbiter asks.
 	Differences *pb.Differences
 	// Filter, with Replicas, leaves out the shards that it does not select; nil: none.
@@ -125,6 +127,11 @@ func (n *Node) Report(q ReportQuery) *pb.NodeReportResponse {
 	report := &pb.NodeReportResponse{ClusterId: id.Cluster[:], Node: n.nodeInfo(engine), SlowPeers: n.prober.SlowPeers(),
 		Stopping: n.stopping.Load() || stalled || n.disks.spared.Load(), Indexing: n.store.UnindexedKeys() > indexingKeysMin}
 	report.RoundTrips = n.prober.RoundTrips()
+	if q.Certificates {
+		view, _ := n.policy.View()
+		report.Certificates = &pb.NodeCertificates{Live: true, PolicyRevision: view.Policy().Revision,
+			Ports: n.cfg.Certificates()}
+	}
 	report.ReplicasSetting = uint32(n.members.replicas())
 	if !q.isPoll() {
 		n.addMetrics(report.Node, engine)

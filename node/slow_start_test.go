@@ -64,6 +64,7 @@ func TestSlowStartDoesNotPassForCaughtUp(t *testing.T) {
 		ContinueRestore: func() {}, ContinueStandby: func() {}, LogLevel: new(loglevel.Override),
 		ExpiringClients:      func() []*pb.ExpiringClient { return nil },
 		UnprotectedFiles:     func() []string { return nil },
+		Certificates:         func() []*pb.PortCertificates { return nil },
 		ExpiringCertificates: func() []*pb.ExpiringCertificate { return nil }})
 	if err != nil {
 		t.Fatal(err)

@@ -21,9 +21,10 @@ type callerCheck struct {
 	required uint64           // that the node had heard of when an attempt was refused as outdated; 0: none was
 }
 
-// callerOf returns the user of a write, if the cluster has users.
+// callerOf returns the caller of a write, if this is a node's router. A cluster without users checks it too: the node
+// may not have heard of the first change, which may have revoked a certificate.
 func (r *Router) callerOf(q *Request, options *Options) policyseq.Caller {
-	if options.OnBehalfOf == nil || !q.mayWrite || r.cfg.HeardPolicy.Sequence() == 0 {
+	if options.OnBehalfOf == nil || !q.mayWrite || r.cfg.HeardPolicy == nil {
 		return nil
 	}
 	caller, _ := options.OnBehalfOf.Value(policyseq.ContextKey{}).(policyseq.Caller)

@@ -132,6 +132,9 @@ func (g *gate) admitBy(ctx context.Context, what string, r rpc.Rule) (authn.Call
 			return authn.Caller{}, err
 		}
 	}
+	if err := checkRevoked(ctx, &caller, what, r); err != nil {
+		return authn.Caller{}, err
+	}
 	byRole := !r.Has(rpc.Users) && !mayHavePrivilege(caller, r)
 	byRole = byRole || (r.Has(rpc.UnlessInsecure) && caller.PortKind() == authn.InsecurePort)
 	switch {

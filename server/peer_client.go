@@ -206,7 +206,7 @@ func (p *peerClient) Report(address string, q node.ReportQuery, timeout time.Dur
 	ask(p, address, timeout, func(ctx context.Context, c grpc.ClientConnInterface) (*pb.NodeReportResponse, error) {
 		request := &pb.NodeReportRequest{Replicas: q.Replicas, Placement: q.Placement, ExplainShard: uint64(q.ExplainShard), ExplainNode: uint64(q.ExplainNode), Leading: q.LeadingOnly, Count: q.Count, StoppingNode: uint64(q.Stopping), Key: q.Key,
 			OperatorActed: q.OperatorActed, Revisions: q.Revisions, Quotas: q.Quotas, Differences: q.Differences,
-			Filter: q.Filter, SnapshotLimits: q.SnapshotLimits}
+			Filter: q.Filter, SnapshotLimits: q.SnapshotLimits, Certificates: q.Certificates}
 		for _, id := range q.Shards {
 			request.Shards = append(request.Shards, uint64(id))
 		}

@@ -65,7 +65,7 @@ func coversAddress(ctx context.Context, address string) error {
 func (s *peerService) NodeReport(ctx context.Context, q *pb.NodeReportRequest) (*pb.NodeReportResponse, error) {
 	query := node.ReportQuery{Replicas: q.Replicas, Placement: q.Placement, ExplainShard: shard.ID(q.ExplainShard), ExplainNode: shard.NodeID(q.ExplainNode), LeadingOnly: q.Leading, Count: q.Count, Stopping: shard.NodeID(q.StoppingNode), Key: q.Key,
 		OperatorActed: q.OperatorActed, Revisions: q.Revisions, Quotas: q.Quotas, Differences: q.Differences,
-		Filter: q.Filter, SnapshotLimits: q.SnapshotLimits}
+		Filter: q.Filter, SnapshotLimits: q.SnapshotLimits, Certificates: q.Certificates}
 	for _, id := range q.Shards {
 		query.Shards = append(query.Shards, shard.ID(id))
 	}

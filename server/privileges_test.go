@@ -44,7 +44,7 @@ var (
 	openToViewers = strings.Fields(`Cluster/Status Cluster/ListNodes Cluster/ListShards Cluster/ListSettings
 		Cluster/ListLimits Cluster/ListPins`)
 	openToMonitor = slices.Concat(openToViewers, strings.Fields(`Cluster/History Cluster/HeatMap Cluster/ListOperations
-		Cluster/ExplainPlacement Diagnosis/Callers Debug/Capture Standby/Get`))
+		Cluster/ExplainPlacement Diagnosis/Callers Diagnosis/Certificates Debug/Capture Standby/Get`))
 	openToOperate = slices.Concat(openToMonitor, strings.Fields(`Diagnosis/PlanSplit Admin/ChangeReplicas Admin/DrainNode
 		Admin/DecommissionNode Admin/CancelOperation Admin/TransferLeader Admin/SetSetting Admin/SetLimit
 		Admin/RemoveLimit Admin/SetPin Admin/RemovePin Admin/CheckShard Admin/SplitShard Admin/MergeShards

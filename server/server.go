@@ -225,7 +225,7 @@ func (s *server) startNode(ctx context.Context) error {
 		SettingChanged: s.journal.SettingChanged, LogLevel: s.logLevel, ExpiringCertificates: s.expiringCertificates,
 		Counts: replica.CountConfig{Bytes: budget.CountIndex}, Sweeps: replica.SweepConfig{StepsMax: sweepStepsMax(), RestFactor: sweepRestFactor},
 		UnprotectedFiles:  s.unprotectedFiles,
-		SubscriptionBytes: budget.Subscriptions, ExpiringClients: s.expiringClients,
+		SubscriptionBytes: budget.Subscriptions, ExpiringClients: s.expiringClients, Certificates: s.describeCertificates,
 	})
 	if errors.Is(err, raftgroup.ErrRaftPanicked) || errors.Is(err, shard.ErrMalformed) {
 		err = withReplaceAdvice(fmt.Errorf("%w: %w", storage.ErrDamaged, err), s.cfg.replaceAdvice())
@@ -270,6 +270,7 @@ func (s *server) serve(ctx context.Context) error {
 	all, ctx := errgroup.WithContext(ctx)
 	s.security.policy.Store(s.node.Policy())
 	s.security.authenticator.Follow(s.node.Policy())
+	s.followRevocations()
 	s.security.hold.founding.Store(s.node.Founding())
 	if s.cfg.Member != nil {
 		s.security.hold.members.Store(s.node.Members())

@@ -23,6 +23,9 @@ func newPolicies(source Source, record *pb.Record, theirs, ours *pb.Access) (p p
 	if p.standby, err = auth.DecodeExport(ours.Policy); err != nil {
 		return p, err
 	}
+	if len(p.standby.Users)+len(p.standby.Roles) == 0 {
+		p.standby.Revision = 0 // it may have risen by the standby's own revocations
+	}
 	p.standby.Revision = cmp.Or(record.Source.GetUsersRevision(), p.standby.Revision)
 	return p, nil
 }

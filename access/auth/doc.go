@@ -14,6 +14,8 @@
 //
 // A backup needs every past state of the policy. history.go has the changes from which these follow.
 //
+// The policy also has the revoked certificates (revocations.go).
+//
 // Keys are those of users, without the prefix of their keyspace.
 //
 // # Invariants

@@ -30,21 +30,22 @@ func DecodeExport(exported []byte) (*Policy, error) {
 }
 
 // Replace gives p the users, the roles and the state of authentication of another policy, unless it has them. tokenKey is
-// TokenKeyBytes random bytes.
+// TokenKeyBytes random bytes. p keeps its Revocations.
 func (p *Policy) Replace(source *Policy, tokenKey []byte) {
 	if bytes.Equal(p.content(), source.content()) {
 		return
 	}
-	revision := max(p.Revision+1, source.Revision)
+	revision, revocations := max(p.Revision+1, source.Revision), p.Revocations
 	*p = *source.Clone()
+	p.Revocations = revocations
 	if p.Revision = revision; p.Enabled {
 		p.TokenKey = tokenKey
 	}
 }
 
-// content returns bytes that are equal for policies that differ only in their revisions and token keys.
+// content returns bytes that are equal for policies that differ only in their revisions, token keys and revocations.
 func (p *Policy) content() []byte {
 	c := p.withoutTokens()
-	c.Revision = 0
+	c.Revision, c.Revocations = 0, nil
 	return c.encode()
 }

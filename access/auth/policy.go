@@ -3,6 +3,8 @@ package auth
 import (
 	"slices"
 	"strings"
+
+	"github.com/kiloraft/kiloraft/access/revocation"
 )
 
 // Root is the name of the user without whom authentication cannot be on, and of the role that may do everything.
@@ -25,6 +27,8 @@ type Policy struct {
 	TokenKey []byte // signs tokens; TokenKeyBytes long if Enabled, else empty
 	Users    []User // sorted by name
 	Roles    []Role // sorted by name
+
+	Revocations revocation.List // see revocations.go
 }
 
 // User is somebody who logs in with a password, or shows a certificate with this common name.

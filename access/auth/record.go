@@ -63,7 +63,7 @@ func (p *Policy) encode() []byte {
 			b = codec.AppendBytes(b, role)
 		}
 	}
-	return b
+	return p.appendRevocations(b)
 }
 
 // The flags of a user.
@@ -114,6 +114,7 @@ func DecodePolicy(record []byte) (*Policy, error) {
 			must(p.GrantRole(name, string(r.Bytes())))
 		}
 	}
+	p.readRevocations(&r)
 	switch len(tokenKey) {
 	case 0:
 	case TokenKeyBytes:

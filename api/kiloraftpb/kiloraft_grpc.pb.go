@@ -614,6 +614,7 @@ const (
 	Diagnosis_Callers_FullMethodName        = "/kiloraft.v1.Diagnosis/Callers"
 	Diagnosis_PlanSplit_FullMethodName      = "/kiloraft.v1.Diagnosis/PlanSplit"
 	Diagnosis_ListPrivileges_FullMethodName = "/kiloraft.v1.Diagnosis/ListPrivileges"
+	Diagnosis_Certificates_FullMethodName   = "/kiloraft.v1.Diagnosis/Certificates"
 )
 
 // DiagnosisClient is the client API for Diagnosis service.
@@ -629,6 +630,9 @@ type DiagnosisClient interface {
 	PlanSplit(ctx context.Context, in *PlanSplitRequest, opts ...grpc.CallOption) (*PlanSplitResponse, error)
 	// ListPrivileges returns the roles that have privileges: all of them to root, and to other users their own.
 	ListPrivileges(ctx context.Context, in *ListPrivilegesRequest, opts ...grpc.CallOption) (*ListPrivilegesResponse, error)
+	// Certificates returns the certificates of all nodes and of their clients, and those that are revoked. It needs
+	// cluster version 16.
+	Certificates(ctx context.Context, in *CertificatesRequest, opts ...grpc.CallOption) (*CertificatesResponse, error)
 }
 
 type diagnosisClient struct {
@@ -669,6 +673,16 @@ func (c *diagnosisClient) ListPrivileges(ctx context.Context, in *ListPrivileges
 	return out, nil
 }
 
+func (c *diagnosisClient) Certificates(ctx context.Context, in *CertificatesRequest, opts ...grpc.CallOption) (*CertificatesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CertificatesResponse)
+	err := c.cc.Invoke(ctx, Diagnosis_Certificates_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // DiagnosisServer is the server API for Diagnosis service.
 // All implementations must embed UnimplementedDiagnosisServer
 // for forward compatibility.
@@ -682,6 +696,9 @@ type DiagnosisServer interface {
 	PlanSplit(context.Context, *PlanSplitRequest) (*PlanSplitResponse, error)
 	// ListPrivileges returns the roles that have privileges: all of them to root, and to other users their own.
 	ListPrivileges(context.Context, *ListPrivilegesRequest) (*ListPrivilegesResponse, error)
+	// Certificates returns the certificates of all nodes and of their clients, and those that are revoked. It needs
+	// cluster version 16.
+	Certificates(context.Context, *CertificatesRequest) (*CertificatesResponse, error)
 	mustEmbedUnimplementedDiagnosisServer()
 }
 
@@ -700,6 +717,9 @@ func (UnimplementedDiagnosisServer) PlanSplit(context.Context, *PlanSplitRequest
 }
 func (UnimplementedDiagnosisServer) ListPrivileges(context.Context, *ListPrivilegesRequest) (*ListPrivilegesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListPrivileges not implemented")
+}
+func (UnimplementedDiagnosisServer) Certificates(context.Context, *CertificatesRequest) (*CertificatesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Certificates not implemented")
 }
 func (UnimplementedDiagnosisServer) mustEmbedUnimplementedDiagnosisServer() {}
 func (UnimplementedDiagnosisServer) testEmbeddedByValue()                   {}
@@ -776,6 +796,24 @@ func _Diagnosis_ListPrivileges_Handler(srv interface{}, ctx context.Context, dec
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Diagnosis_Certificates_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CertificatesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(DiagnosisServer).Certificates(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Diagnosis_Certificates_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(DiagnosisServer).Certificates(ctx, req.(*CertificatesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Diagnosis_ServiceDesc is the grpc.ServiceDesc for Diagnosis service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -794,6 +832,10 @@ var Diagnosis_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListPrivileges",
 			Handler:    _Diagnosis_ListPrivileges_Handler,
+		},
+		{
+			MethodName: "Certificates",
+			Handler:    _Diagnosis_Certificates_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},
@@ -823,6 +865,7 @@ const (
 	Admin_FinalizeUpgrade_FullMethodName     = "/kiloraft.v1.Admin/FinalizeUpgrade"
 	Admin_GrantPrivilege_FullMethodName      = "/kiloraft.v1.Admin/GrantPrivilege"
 	Admin_RevokePrivilege_FullMethodName     = "/kiloraft.v1.Admin/RevokePrivilege"
+	Admin_RevokeCertificate_FullMethodName   = "/kiloraft.v1.Admin/RevokeCertificate"
 	Admin_ExportPolicy_FullMethodName        = "/kiloraft.v1.Admin/ExportPolicy"
 	Admin_ExportLeases_FullMethodName        = "/kiloraft.v1.Admin/ExportLeases"
 	Admin_GetBackup_FullMethodName           = "/kiloraft.v1.Admin/GetBackup"
@@ -904,6 +947,8 @@ type AdminClient interface {
 	GrantPrivilege(ctx context.Context, in *PrivilegeRequest, opts ...grpc.CallOption) (*PrivilegeResponse, error)
 	// RevokePrivilege takes a privilege from a role, and returns when all nodes enforce that. It may be repeated.
 	RevokePrivilege(ctx context.Context, in *PrivilegeRequest, opts ...grpc.CallOption) (*PrivilegeResponse, error)
+	// RevokeCertificate revokes certificates, or undoes that. It may be repeated, and needs cluster version 16.
+	RevokeCertificate(ctx context.Context, in *RevokeCertificateRequest, opts ...grpc.CallOption) (*RevokeCertificateResponse, error)
 	// ExportPolicy returns the users and roles, with the hashes of passwords and without the key that signs tokens.
 	ExportPolicy(ctx context.Context, in *ExportPolicyRequest, opts ...grpc.CallOption) (*ExportPolicyResponse, error)
 	// ExportLeases returns a page of the leases that are not ending, or some of them, in order of ID.
@@ -1165,6 +1210,16 @@ func (c *adminClient) RevokePrivilege(ctx context.Context, in *PrivilegeRequest,
 	return out, nil
 }
 
+func (c *adminClient) RevokeCertificate(ctx context.Context, in *RevokeCertificateRequest, opts ...grpc.CallOption) (*RevokeCertificateResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RevokeCertificateResponse)
+	err := c.cc.Invoke(ctx, Admin_RevokeCertificate_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminClient) ExportPolicy(ctx context.Context, in *ExportPolicyRequest, opts ...grpc.CallOption) (*ExportPolicyResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ExportPolicyResponse)
@@ -1379,6 +1434,8 @@ type AdminServer interface {
 	GrantPrivilege(context.Context, *PrivilegeRequest) (*PrivilegeResponse, error)
 	// RevokePrivilege takes a privilege from a role, and returns when all nodes enforce that. It may be repeated.
 	RevokePrivilege(context.Context, *PrivilegeRequest) (*PrivilegeResponse, error)
+	// RevokeCertificate revokes certificates, or undoes that. It may be repeated, and needs cluster version 16.
+	RevokeCertificate(context.Context, *RevokeCertificateRequest) (*RevokeCertificateResponse, error)
 	// ExportPolicy returns the users and roles, with the hashes of passwords and without the key that signs tokens.
 	ExportPolicy(context.Context, *ExportPolicyRequest) (*ExportPolicyResponse, error)
 	// ExportLeases returns a page of the leases that are not ending, or some of them, in order of ID.
@@ -1485,6 +1542,9 @@ func (UnimplementedAdminServer) GrantPrivilege(context.Context, *PrivilegeReques
 }
 func (UnimplementedAdminServer) RevokePrivilege(context.Context, *PrivilegeRequest) (*PrivilegeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RevokePrivilege not implemented")
+}
+func (UnimplementedAdminServer) RevokeCertificate(context.Context, *RevokeCertificateRequest) (*RevokeCertificateResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RevokeCertificate not implemented")
 }
 func (UnimplementedAdminServer) ExportPolicy(context.Context, *ExportPolicyRequest) (*ExportPolicyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ExportPolicy not implemented")
@@ -1948,6 +2008,24 @@ func _Admin_RevokePrivilege_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_RevokeCertificate_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RevokeCertificateRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).RevokeCertificate(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_RevokeCertificate_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).RevokeCertificate(ctx, req.(*RevokeCertificateRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Admin_ExportPolicy_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ExportPolicyRequest)
 	if err := dec(in); err != nil {
@@ -2312,6 +2390,10 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RevokePrivilege",
 			Handler:    _Admin_RevokePrivilege_Handler,
+		},
+		{
+			MethodName: "RevokeCertificate",
+			Handler:    _Admin_RevokeCertificate_Handler,
 		},
 		{
 			MethodName: "ExportPolicy",

@@ -36,6 +36,8 @@ var classes = byField(map[Class]string{
 	Internal: `
 		NodeInfo.name NodeInfo.etcd_urls Pin.locality Pin.leader_locality
 		ExpiringCertificate.name ExpiringCertificate.file ExpiringClient.name ExpiringClient.address
+		NodeCertificates.address ConnectedCertificate.address Revocation.name Revocation.serial Revocation.issuer
+		Certificate.name Certificate.role Certificate.serial Certificate.issuer Certificate.authority
 		Backup.owner Backup.location Backup.chain RestoreProgress.step
 		StandbyStatus.source Status.id Source.id Source.name Fence.standby Hold.standby`,
 	Name: `Limit.user CallerRow.host CallerRow.user CallerRow.certificate`,

@@ -167,7 +167,7 @@ func (id *identity) planAgain(ctx context.Context, r *repository.Repository) (*r
 	return r.Plan(ctx, repository.Goal{Chain: id.Chain, Revision: id.Revision}, shard.ClusterID{})
 }
 
-// chooseUsers gives a plan the users and roles of its point.
+// chooseUsers gives a plan the users and roles of its point, and the newest list of revoked certificates.
 func (c *Config) chooseUsers(ctx context.Context, plan *repository.Plan, p Point, o EverythingOptions) error {
 	policy, note, err := plan.PolicyAt(ctx, p.byRevision, o.Users)
 	if err != nil {
@@ -176,7 +176,9 @@ func (c *Config) chooseUsers(ctx context.Context, plan *repository.Plan, p Point
 	if plan.Policy = policy; note != "" {
 		plan.Notes = append(plan.Notes, note)
 	}
-	return nil
+	revoked, notes, err := c.Repository.Revocations(ctx)
+	plan.Policy.Revocations, plan.Notes = revoked, append(plan.Notes, notes...)
+	return err
 }
 
 // announce tells the caller what will be restored.

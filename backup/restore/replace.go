@@ -243,6 +243,9 @@ func (r *replacement) change(ctx context.Context) error {
 			return err
 		}
 	}
+	if err := r.addRevocations(ctx); err != nil {
+		return err
+	}
 	if err := r.replaceUsers(ctx); err != nil {
 		return err
 	}

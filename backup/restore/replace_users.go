@@ -16,6 +16,8 @@ import (
 	"fmt"
 
 	"github.com/kiloraft/kiloraft/access/auth"
+	"github.com/kiloraft/kiloraft/access/revocation"
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/migrate/bulkload"
 )
 
@@ -80,6 +82,20 @@ func (r *replacement) replaceUsers(ctx context.Context) error {
 		}
 		return nil
 	})
+}
+
+// addRevocations gives another cluster the backup's revoked certificates. The list of the backup's own cluster is
+// newer than the backup.
+func (r *replacement) addRevocations(ctx context.Context) error {
+	list := r.plan.Policy.Revocations
+	if len(list) == 0 || r.Target.Client.Cluster() == r.Repository.ClusterID() {
+		return nil
+	}
+	request := &pb.RevokeCertificateRequest{List: revocation.AppendList(nil, list)}
+	if _, err := bulkload.Call(ctx, r.Target, r.Target.Admin.RevokeCertificate, request); err != nil {
+		return fmt.Errorf("copy the backup's list of revoked certificates: %w", err)
+	}
+	return nil
 }
 
 // abandonLoad lets the cluster serve the keys of an interrupted load, under the backup's users and roles.

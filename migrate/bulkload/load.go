@@ -140,7 +140,7 @@ func (l *loader) grantLeases(ctx context.Context) error {
 }
 
 func (l *loader) writeUsers(ctx context.Context) error {
-	if l.source.Policy == nil || len(l.source.Policy.Users)+len(l.source.Policy.Roles) == 0 {
+	if l.source.Policy == nil || len(l.source.Policy.Users)+len(l.source.Policy.Roles)+len(l.source.Policy.Revocations) == 0 {
 		return nil
 	}
 	policy := *l.source.Policy

@@ -62,6 +62,7 @@ func (d *clientCredentials) configFor(address string) (*tls.Config, *bundle) {
 	} else if b.peers != nil {
 		b.dialMembers(config)
 	}
+	d.source.refuseRevoked(config)
 	return config, b
 }
 
@@ -153,6 +154,8 @@ func (b *bundle) explain(ctx context.Context, address, protocol string, err erro
 	case errors.As(err, &verify) && len(verify.UnverifiedCertificates) > 0:
 		c := verify.UnverifiedCertificates[0]
 		return denied("the certificate of the node at %s %s%s", address, problemOf(verify.Err, c, time.Now()), otherPortHint(IdentityOf(c)))
+	case errors.As(err, new(*revokedError)):
+		return denied("cannot connect to the node at %s: %v", address, err)
 	case errors.As(err, &role):
 		return denied("the certificate of the node at %s cannot be used: %v%s", address, role, otherPortHint(role.identity))
 	case errors.As(err, &record) && record.RecordHeader == JoiningHeader:
@@ -198,7 +201,7 @@ func (b *bundle) refused(address string, err error) error {
 var alerts = map[string]string{
 	"tls: unknown certificate authority": "it is not signed by an authority that the node trusts",
 	"tls: expired certificate":           "it has expired or is not valid yet",
-	"tls: bad certificate":               "it is not acceptable",
+	"tls: bad certificate":               "it is not acceptable, perhaps because it is revoked",
 	"tls: certificate required":          "none was shown",
 }
 

@@ -19,6 +19,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kiloraft/kiloraft/access/revocation"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -31,7 +32,7 @@ const (
 	validityMax    = 100 * 365 * day
 
 	// clockSkewMax is how much the clocks of machines may differ. Certificates are valid from
-	// that time before they are made.
+	// that time before they are made. It must stay below revocation.BackdatingMax.
 	clockSkewMax = time.Hour
 
 	nameBytesMax = 64 // of a common name
@@ -193,7 +194,7 @@ func (r *Request) certificate(commonName string, role Role, hosts []string, unti
 	t.KeyUsage = x509.KeyUsageDigitalSignature
 	t.BasicConstraintsValid = true // with IsCA false: not an authority
 	t.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
-	t.URIs = []*url.URL{role.uri()}
+	t.URIs = []*url.URL{role.uri(), revocation.IssuedURI(r.Now)}
 	if role == Node {
 		t.ExtKeyUsage = append(t.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
 	}

@@ -65,8 +65,10 @@
 // and reloads them if they have changed.
 // If the new files are not valid, that is logged, and the old certificates stay
 // in use. To replace the authority, append the new certificate to every ca.crt, then replace the
-// certificates, then remove the old authority. A Source has no revocation lists: a certificate is
-// valid until it expires, or until its authority is removed from ca.crt.
+// certificates, then remove the old authority. Inventory shows how far that has got.
+//
+// A node also gives each Source the cluster's list of revoked certificates, which ends their connections at once
+// (revoked.go).
 //
 // Both sides close a connection when a reload removes the authority of the other side's certificate, or revokes it
 // (recheck.go). A port first asks the caller to leave, so that one with a renewed certificate loses no request. An

@@ -46,15 +46,20 @@ func storedIn(file string, trusted bool, certs []*x509.Certificate) (stored []st
 	return stored
 }
 
-// trackExpiry adds the chain of a key pair to b.expiries.
-func (b *bundle) trackExpiry(pair tls.Certificate, file string) {
+// ownChain returns the chain of a key pair that lasts longest.
+func (b *bundle) ownChain(pair tls.Certificate, file string) []storedCert {
 	issuers := slices.Clone(b.authorities)
 	for _, der := range pair.Certificate[1:] {
 		if c, err := x509.ParseCertificate(der); err == nil { // the pair was made of parsed certificates
 			issuers = append(issuers, storedCert{c, file, false})
 		}
 	}
-	chain := longestLivedChain([]storedCert{{pair.Leaf, file, false}}, issuers)
+	return longestLivedChain([]storedCert{{pair.Leaf, file, false}}, issuers)
+}
+
+// trackExpiry adds the chain of a key pair to b.expiries.
+func (b *bundle) trackExpiry(pair tls.Certificate, file string) {
+	chain := b.ownChain(pair, file)
 	for i, c := range chain {
 		b.addExpiry(c, i > 0)
 	}

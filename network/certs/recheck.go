@@ -46,6 +46,8 @@ type verdict struct {
 	bundle  *bundle
 	expiry  Expiry // when a new handshake with the certificate would fail; only without a problem
 	problem string // "": the certificate is valid
+
+	authority *x509.Certificate // at which its chain ends; only without a problem
 }
 
 // openConns are the connections that a Source rechecks. The ports' limits bound them.
@@ -62,7 +64,8 @@ func (c *recheckedConn) verified(state tls.ConnectionState, b *bundle, usage x50
 		return
 	}
 	c.chain, c.usage = state.PeerCertificates, usage
-	c.verdict = verdict{bundle: b, expiry: expiryOfChains(state.VerifiedChains)}
+	c.verdict = b.accepted(state.VerifiedChains)
+	defer c.closeIfRevoked() // the list may have changed during the handshake
 	open := &c.source.open
 	open.mu.Lock()
 	defer open.mu.Unlock()
@@ -200,7 +203,12 @@ func (b *bundle) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage) verdi
 			verified[i] = cmp.Or(originals[c], c)
 		}
 	}
-	return verdict{bundle: b, expiry: expiryOfChains(chains)}
+	return b.accepted(chains)
+}
+
+// accepted returns the verdict for a certificate with verified chains.
+func (b *bundle) accepted(chains [][]*x509.Certificate) verdict {
+	return verdict{bundle: b, expiry: expiryOfChains(chains), authority: chains[0][len(chains[0])-1]}
 }
 
 // expiryOfChains describes the certificate that expires first in the verified chain that lasts longest.

@@ -6,9 +6,9 @@ import (
 )
 
 // revocations has revoked certificates. Two authorities may use the same serial number, so the issuer is part of the key.
-type revocations map[revocation]bool
+type revocations map[issuerAndSerial]bool
 
-type revocation struct{ issuer, serial string }
+type issuerAndSerial struct{ issuer, serial string }
 
 // readRevocations reads one list in DER, or any number in PEM. The file is trusted like that of the authorities, so signatures are not
 // checked. A list that is past its next update still counts.
@@ -33,7 +33,7 @@ func readRevocations(path string) (revocations, error) {
 			return nil, invalidFile(path, "is not a revocation list of version 2, in PEM (-----BEGIN X509 CRL-----) or DER: %v", err)
 		}
 		for _, entry := range list.RevokedCertificateEntries {
-			revoked[revocation{list.Issuer.String(), entry.SerialNumber.String()}] = true
+			revoked[issuerAndSerial{list.Issuer.String(), entry.SerialNumber.String()}] = true
 		}
 	}
 	return revoked, nil
@@ -46,7 +46,7 @@ func (r revocations) check(chains [][]*x509.Certificate) error {
 	}
 	for _, chain := range chains {
 		for _, c := range chain {
-			if r[revocation{c.Issuer.String(), c.SerialNumber.String()}] {
+			if r[issuerAndSerial{c.Issuer.String(), c.SerialNumber.String()}] {
 				return fmt.Errorf("the certificate of %v, with the serial number %x, is revoked", Identity{Name: c.Subject.CommonName}, c.SerialNumber)
 			}
 		}

@@ -77,6 +77,7 @@ func (f *firstBytes) readFrom(conn net.Conn, p []byte) (int, error) {
 // acceptTLS completes the handshake of a connection with TLS, so that SpeaksHTTP knows it. config is of b, and
 // is changed. The caller closes raw after an error, and else the result.
 func acceptTLS(ctx context.Context, raw *recheckedConn, b *bundle, config *tls.Config) (net.Conn, string, error) {
+	raw.source.refuseRevoked(config)
 	conn, protocol, err := sniffTLS(ctx, raw, config)
 	if err == nil {
 		raw.verified(conn.ConnectionState(), b, x509.ExtKeyUsageClientAuth)

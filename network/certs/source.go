@@ -8,8 +8,10 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/kiloraft/kiloraft/access/revocation"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -25,6 +27,8 @@ type Source struct {
 	now   func() time.Time
 	peers *PeerConfig // nil unless it is of OpenPeer
 	open  openConns
+
+	revoked atomic.Pointer[revocation.List] // see SetRevoked
 
 	mu       sync.Mutex
 	checked  time.Time   // when the files were checked

@@ -16,7 +16,7 @@ type PolicyRecord struct {
 	Policy *auth.Policy
 	// Confirmed: every node has stored a policy with this token key. So none serves with authentication off.
 	Confirmed bool
-	// Sequence grows with each write of the record, by 1 except after a recovery. It is 0 in a cluster that has none.
+	// Sequence grows with each write of the record, usually by 1. It is 0 in a cluster that has none.
 	Sequence uint64
 	// ChangeUnixNanos is set by a PolicyEdit whose change enters the history, which needs cluster version 16. It is 0
 	// in a record that was read.
@@ -38,6 +38,11 @@ const (
 	policyRacesMax = 100
 )
 
+// SequenceWithoutRevocations is a sequence number that no record with a revoked certificate has. A write names the
+// number under which its caller was checked, and 0 means that it needs no check (package policyseq). So a node whose
+// cluster has no record yet names this one.
+const SequenceWithoutRevocations = 1
+
 // PolicyKey returns the key of the PolicyRecord. Only nodes may read it.
 func PolicyKey() []byte { return append([]byte{shard.SystemKeyspace}, "policy"...) }
 
@@ -55,6 +60,9 @@ func (p *PolicyRecord) succeed(previous *PolicyRecord, writer uint64) error {
 		p.Sequence += policyWritersMax // so that no earlier writer looks for its ID in the wrong place
 	} else {
 		p.Sequence = previous.Sequence + 1
+	}
+	if len(p.Policy.Revocations) > 0 {
+		p.Sequence = max(p.Sequence, SequenceWithoutRevocations+1)
 	}
 	p.writers = append([]uint64{writer}, previous.writers[:min(len(previous.writers), policyWritersMax-1)]...)
 	return p.encode()

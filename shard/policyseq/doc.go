@@ -2,6 +2,9 @@
 // node whose clock has stood still takes an expired copy for a valid one. So nodes also tell each other the newest
 // sequence number of the policy's record (catalog.PolicyRecord) that they have heard of.
 //
+// The record also has the revoked certificates. So every caller with a certificate is checked like a user, even while
+// authentication is off.
+//
 // # Reads and watches
 //
 // A node hears of a change before it learns anything that has happened after it:

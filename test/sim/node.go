@@ -259,6 +259,7 @@ func (n *Node) serve(id storage.Identity) {
 		LogLevel: new(loglevel.Override), ExpiringCertificates: func() []*pb.ExpiringCertificate { return nil },
 		UnprotectedFiles: func() []string { return nil },
 		ExpiringClients:  func() []*pb.ExpiringClient { return nil },
+		Certificates:     func() []*pb.PortCertificates { return nil },
 		WrapMachine: func(g *raftgroup.Group, m raftgroup.Machine) raftgroup.Machine {
 			if n.outdated { // it must reach nobody, so what it does by itself does not matter
 				return m

@@ -388,6 +388,8 @@ var pendingBugs = map[planted.Bug]string{
 	planted.OpenPeerPort:                "likewise",
 	planted.ForeignRole:                 "likewise",
 	planted.DisableOpens:                "likewise",
+	planted.RevocationUnread:            "runs have no certificates; package authn's tests cover it",
+	planted.RevokedWrite:                "likewise",
 	planted.CutUnclosed:                 "runs have no backups; backup's tests cover it",
 	planted.ClockReadFirst:              "likewise",
 	planted.RangeAtLatest:               "likewise",

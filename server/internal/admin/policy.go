@@ -51,6 +51,10 @@ func (s *Service) replacePolicy(ctx context.Context, exported []byte, check func
 	if err := check(); err != nil {
 		return err
 	}
+	adopt, err := s.adoptRevocations(ctx, before.Policy().Revocations, imported.Revocations)
+	if err != nil {
+		return err
+	}
 	tokenKey := make([]byte, auth.TokenKeyBytes)
 	rand.Read(tokenKey)
 	_, err = await.MetaWrite(ctx, func(done func(*auth.Policy, error)) {
@@ -59,7 +63,7 @@ func (s *Service) replacePolicy(ctx context.Context, exported []byte, check func
 				return shard.ErrBusy
 			}
 			next.Replace(imported, tokenKey)
-			return nil
+			return adopt(next)
 		}, done)
 	})
 	return err

@@ -1,6 +1,7 @@
 package audit
 
 import (
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"strings"
@@ -43,6 +44,8 @@ type about struct {
 	Limits     int    `json:"limits,omitempty"`   // that a restore has imported
 	Location   string `json:"location,omitempty"` // of a backup
 	Source     string `json:"source,omitempty"`   // of a restore
+	Name       string `json:"name,omitempty"`     // of revoked certificates
+	Serial     string `json:"serial,omitempty"`
 	Undo       bool   `json:"undo,omitempty"`
 	DryRun     bool   `json:"dry_run,omitempty"`
 }
@@ -57,6 +60,7 @@ func (e *Event) about() about {
 	a.takePolicy(e.Request)
 	a.takeMember(e.Request)
 	a.takeLimit(e.Request)
+	a.takeRevocation(e.Request)
 	if errors.Is(e.Err, rpctypes.ErrGRPCUserNotFound) {
 		a.User = "" // as in `user passwd NAME:PASSWORD`
 	}
@@ -137,6 +141,18 @@ func (a *about) takeLimit(request any) {
 		a.Prefix = text(q.Prefix)
 	case *pb.ImportLimitsRequest:
 		a.Limits = len(q.Limits)
+	}
+}
+
+// takeRevocation takes the certificates that a request revokes.
+func (a *about) takeRevocation(request any) {
+	q, ok := request.(*pb.RevokeCertificateRequest)
+	if !ok {
+		return
+	}
+	a.Name, a.Serial, a.Undo = text(q.Name), text(q.Serial), q.Undo
+	if c, err := x509.ParseCertificate(q.Certificate); err == nil {
+		a.Name, a.Serial = text(c.Subject.CommonName), text(c.SerialNumber.Text(16))
 	}
 }
 

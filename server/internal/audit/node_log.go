@@ -10,17 +10,21 @@ import (
 )
 
 // InNodeLog returns the Log of a node that has no file for it. As in etcd, the node's own log then has the refused
-// logins, and the changes of users and roles. It has no keys, and no other events.
+// logins, and the changes of users, roles and revocations. It has no keys, and no other events.
 func InNodeLog(logger *slog.Logger) *Log {
 	return &Log{logger: logger, limiter: newLimiter(), inNodeLog: true}
 }
 
 func (l *Log) recordInNodeLog(ctx context.Context, e *Event) {
 	_, changesPrivilege := e.Request.(*pb.PrivilegeRequest)
-	if !changesPrivilege && !strings.HasPrefix(e.Action, "/etcdserverpb.Auth/") {
+	_, revokes := e.Request.(*pb.RevokeCertificateRequest)
+	if !changesPrivilege && !revokes && !strings.HasPrefix(e.Action, "/etcdserverpb.Auth/") {
 		return
 	}
 	level, message := slog.LevelInfo, "changed users or roles"
+	if revokes {
+		message = "changed the revoked certificates"
+	}
 	var fields []slog.Attr
 	if e.Kind == Refusal {
 		omitted, ok := l.admitToNodeLog(e)
@@ -37,13 +41,19 @@ func (l *Log) recordInNodeLog(ctx context.Context, e *Event) {
 	line := e.line()
 	for _, f := range [][2]string{
 		{"action", line.Action}, {"user", line.About.User}, {"role", line.About.Role}, {"access", line.About.Access},
-		{"privilege", line.About.Privilege},
+		{"privilege", line.About.Privilege}, {"name", line.About.Name}, {"serial", line.About.Serial},
 		{"remote", line.Who.Address}, {"by", line.Who.User}, {"certificate", line.Who.Certificate},
 		{"outcome", line.Outcome}, {"error", line.Error},
 	} {
 		if f[1] != "" {
 			fields = append(fields, slog.String(f[0], f[1]))
 		}
+	}
+	if line.About.Undo {
+		fields = append(fields, slog.Bool("undo", true))
+	}
+	if line.About.DryRun {
+		fields = append(fields, slog.Bool("dry_run", true))
 	}
 	l.logger.LogAttrs(ctx, level, message, fields...)
 }

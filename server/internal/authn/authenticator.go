@@ -52,6 +52,8 @@ type Authenticator struct {
 	audit     *audit.Log
 	metrics   metrics
 
+	revocations atomic.Pointer[followedList] // nil until FollowRevocations
+
 	mu      sync.Mutex
 	changed chan struct{} // closed and replaced when the policy tells of a change
 }
@@ -125,21 +127,34 @@ func (a *Authenticator) ValidView(ctx context.Context) (*auth.View, error) {
 	if view, valid := a.viewSince(heard); valid {
 		return view, nil
 	}
-	timeout := time.NewTimer(a.ElectionTimeout.Extend(holdMax))
+	var view *auth.View
+	err := a.awaitPolicy(ctx, a.ElectionTimeout.Extend(holdMax), errStale, func() (valid bool) {
+		view, valid = a.viewSince(heard)
+		return valid
+	})
+	if err != nil {
+		return nil, err
+	}
+	return view, nil
+}
+
+// awaitPolicy waits until a condition holds that changes with the policy. After limit it returns expired.
+func (a *Authenticator) awaitPolicy(ctx context.Context, limit time.Duration, expired error, holds func() bool) error {
+	timeout := time.NewTimer(limit)
 	defer timeout.Stop()
 	for {
 		a.mu.Lock()
 		changed := a.changed
 		a.mu.Unlock()
-		if view, valid := a.viewSince(heard); valid {
-			return view, nil
+		if holds() {
+			return nil
 		}
 		select {
 		case <-changed:
 		case <-timeout.C:
-			return nil, errStale
+			return expired
 		case <-ctx.Done():
-			return nil, status.FromContextError(ctx.Err()).Err()
+			return status.FromContextError(ctx.Err()).Err()
 		}
 	}
 }

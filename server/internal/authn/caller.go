@@ -2,7 +2,9 @@ package authn
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"crypto/x509"
 	"net"
 	"sync/atomic"
 
@@ -38,8 +40,10 @@ type Caller struct {
 	port           *Port
 	connection     Connection // nil if the listener does not provide it
 	address        net.Addr
-	certificate    certs.Identity // its role is NoRole on an EtcdPort
+	certificate    certs.Identity    // its role is NoRole on an EtcdPort
+	leaf           *x509.Certificate // nil without a certificate
 	hasCertificate bool
+	hasStoredList  bool // the call goes by the node's list of revoked certificates, however old; see revoked.go
 	basis          basis
 	user           *user // nil unless the basis is a user's
 }
@@ -127,8 +131,11 @@ func (c Caller) PortKind() PortKind {
 // Check returns nil if the call may go on. It is called before each message is executed, and before each is sent. While the node's
 // copy of the policy is stale it waits. Its errors are Unavailable, or the status for the end of ctx.
 func (c Caller) Check(ctx context.Context) error {
-	if c.basis == unidentified || c.basis == trusted {
+	if c.basis == unidentified {
 		return nil
+	}
+	if err := c.checkCertificateAgain(ctx); err != nil || c.basis == trusted {
+		return err
 	}
 	view, err := c.authenticator.ValidView(ctx)
 	if err != nil {
@@ -141,14 +148,15 @@ var _ policyseq.Caller = (*Caller)(nil)
 
 // Recheck implements policyseq.Caller. Its error is ErrWriteRefused.
 func (c Caller) Recheck() (sequence uint64, err error) {
-	if c.basis == unidentified || c.basis == trusted {
-		return 0, nil
+	listed, err := c.recheckCertificate()
+	if err != nil || c.basis == unidentified || c.basis == trusted {
+		return listed, err
 	}
 	view, sequence, _ := c.authenticator.held()
 	if c.follow(view) != nil {
 		return 0, ErrWriteRefused
 	}
-	return sequence, nil
+	return cmp.Or(listed, sequence), nil // listed was read first
 }
 
 // follow moves the caller to a view that the node has installed, or returns ErrRightsChanged.
@@ -198,6 +206,8 @@ func (c Caller) userRights(earlier *grant, view *auth.View) *auth.Rights {
 func (c Caller) RightsUnder(view *auth.View) *auth.Rights {
 	enabled := view.Policy().Enabled
 	switch {
+	case c.IsRevokedBy(view.Policy().Revocations):
+		return nil
 	case c.basis == trusted, c.basis == anonymous && !enabled:
 		return auth.Unrestricted
 	case c.user != nil && enabled:

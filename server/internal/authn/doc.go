@@ -13,7 +13,7 @@
 //
 // LogIn turns a password into a token (login.go). passwords.go runs bcrypt and remembers what it has verified, and lanes.go limits
 // the logins that fail. token_uses.go keeps a token valid while it is in use. connection.go bounds callers that have shown no
-// identity yet.
+// identity yet. revoked.go keeps a node that has missed a revocation from serving the certificate.
 //
 // # Who calls
 //

@@ -118,7 +118,7 @@ func shownBy(ctx context.Context) Caller {
 	}
 	switch info := p.AuthInfo.(type) {
 	case certs.Info:
-		c.certificate, c.hasCertificate = info.Identity, true
+		c.certificate, c.leaf, c.hasCertificate = info.Identity, info.Leaf(), true
 		if info.Doubt != nil && (c.port.Members == nil || !c.port.Members.trusts(ctx, info)) {
 			c.certificate.Role = certs.Client
 			if info.Doubt.RefusedAsClient {
@@ -127,7 +127,7 @@ func shownBy(ctx context.Context) Caller {
 		}
 	case credentials.TLSInfo:
 		if chains := info.State.VerifiedChains; len(chains) > 0 {
-			c.certificate, c.hasCertificate = certs.IdentityOf(chains[0][0]), true
+			c.certificate, c.leaf, c.hasCertificate = certs.IdentityOf(chains[0][0]), chains[0][0], true
 		}
 	}
 	if c.port.Kind != ClusterPort {

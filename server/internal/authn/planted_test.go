@@ -14,6 +14,8 @@ func TestPlantedBugs(t *testing.T) {
 		{Bug: planted.RoleByHeader, Test: TestOnlyTheInsecurePortReadsTheRoleHeader},
 		{Bug: planted.WatchSurvives, Test: TestOpenCallsEndWhenTheyLoseARight},
 		{Bug: planted.TokenOutlivesPassword, Test: TestTokensEnd},
+		{Bug: planted.RevocationUnread, Test: TestCertificateWaitsForAListThatWasHeardOf},
+		{Bug: planted.RevokedWrite, Test: TestWritesOfACertificateNameTheListThatWasChecked},
 		{Bug: planted.CacheBeforeBucket, Test: TestCacheIsBehindTheBucket},
 	})
 }

@@ -44,6 +44,9 @@ var Table = map[string]Rule{
 	// The handler shows a user the roles that the user has.
 	pb.Diagnosis_ListPrivileges_FullMethodName: Clients | AnyUser,
 
+	pb.Diagnosis_Certificates_FullMethodName:  Clients | RootUser | Monitor | WhileFounding,
+	pb.Admin_RevokeCertificate_FullMethodName: Admins | RootUser,
+
 	healthpb.Health_Check_FullMethodName: Clients | NoIdentity | WithoutCluster,
 	healthpb.Health_List_FullMethodName:  Clients | NoIdentity | WithoutCluster,
 	healthpb.Health_Watch_FullMethodName: Clients | NoIdentity,

@@ -350,6 +350,8 @@ const (
 	LockUnchecked               Bug = "lock-unchecked: anybody may join the queue of a lock"
 	ChargedBeforeCheck          Bug = "charged-before-check: a request that is denied draws from its rates"
 	WatchSurvives               Bug = "watch-survives: open calls keep lost rights"
+	RevocationUnread            Bug = "revocation-unread: a node serves a certificate although it has heard of a later list"
+	RevokedWrite                Bug = "revoked-write: the write of a certificate names no sequence number"
 	TokenOutlivesPassword       Bug = "token-outlives-password: the hash is not signed"
 	CacheBeforeBucket           Bug = "cache-before-bucket: guesses are tested for free"
 	HoldAfterAdvance            Bug = "hold-after-advance: a watch is closed beyond a large delete that holds its keys"
@@ -492,6 +494,7 @@ func Bugs() []Bug {
 		SweepAborted, CursorIgnored, FreedBeforeStep, WaitRestarted, LeasedKeyFree,
 		OpenEndAsKey, EtcdPrevKV, EtcdNestedTxn, LockUnchecked, ChargedBeforeCheck,
 		RoleByHeader, WatchSurvives, TokenOutlivesPassword, CacheBeforeBucket,
+		RevocationUnread, RevokedWrite,
 		SplitKeepsCutSegment, LatePartNotCounted, SnapshotKeepsCounts, BuildForgetsChanges,
 		CountsSavedLater, CountsLoadedLate, CountRecordsKept, CountsBeyondSpan,
 		CountFloorKept, CountChecksumIgnored,

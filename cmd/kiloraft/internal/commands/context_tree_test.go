@@ -63,7 +63,7 @@ var arguments = map[string]string{
 	"debug recover":     "--store store --lost 2",
 	"debug accept-loss": "--store store", "start": "--insecure --store missing",
 	"backup list": "--from backup", "backup verify": "--from backup", "cert create-node": "h",
-	"cert create-client": "c",
+	"cert create-client": "c", "cert revoke": "--name c",
 }
 
 // runnableCommands returns the paths of all commands that do more than name their subcommands.

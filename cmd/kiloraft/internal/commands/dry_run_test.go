@@ -21,6 +21,7 @@ var readOnly = []string{"version", "help", "status", "doctor", "top", "usage", "
 	"shard list", "shard show", "ops list", "ops show", "placement pins", "placement explain",
 	"settings list", "settings get", "limit list", "upgrade status", "user list", "user show", "role list", "role show",
 	"auth status", "backup list", "backup verify", "standby status", "standby verify", "context list",
+	"cert status",
 	"debug key", "debug bundle", "completion bash", "completion zsh", "completion fish", "completion powershell"}
 
 // stubbedCommands returns all commands, each of which only says that it has begun, and with which --dry-run.

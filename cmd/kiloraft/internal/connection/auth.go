@@ -26,9 +26,20 @@ func ReadAuth[Q, R any](ctx context.Context, c *Conn, method func(etcdpb.AuthCli
 // It first finds an endpoint that serves, and makes the change there alone. A change may wait for seconds after it has taken effect,
 // and the next endpoint would refuse its repetition: "user name already exists".
 func ChangeAuth[Q, R any](ctx context.Context, c *Conn, method func(etcdpb.AuthClient, context.Context, *Q, ...grpc.CallOption) (*R, error), request *Q) error {
-	serving, err := CallAnyEndpoint(ctx, c, func(ctx context.Context, conn *grpc.ClientConn) (*grpc.ClientConn, error) {
+	probe := func(ctx context.Context, conn *grpc.ClientConn) error {
 		_, err := etcdpb.NewAuthClient(conn).AuthStatus(ctx, &etcdpb.AuthStatusRequest{})
-		return conn, err
+		return err
+	}
+	return changeAtOneEndpoint(ctx, c, probe, func(ctx context.Context, conn *grpc.ClientConn) error {
+		_, err := method(etcdpb.NewAuthClient(conn), ctx, request)
+		return err
+	})
+}
+
+// changeAtOneEndpoint makes a change of the policy at the first endpoint at which a probe succeeds.
+func changeAtOneEndpoint(ctx context.Context, c *Conn, probe, change func(context.Context, *grpc.ClientConn) error) error {
+	serving, err := CallAnyEndpoint(ctx, c, func(ctx context.Context, conn *grpc.ClientConn) (*grpc.ClientConn, error) {
+		return conn, probe(ctx, conn)
 	})
 	if err != nil {
 		return err
@@ -38,7 +49,7 @@ func ChangeAuth[Q, R any](ctx context.Context, c *Conn, method func(etcdpb.AuthC
 		defer cancel()
 		ctx = limited
 	}
-	_, err = method(etcdpb.NewAuthClient(serving), ctx, request)
+	err = change(ctx, serving)
 	if explained, ok := strings.CutPrefix(status.Convert(err).Message(), "kiloraft: "); ok { // the node says what has happened
 		return errors.New(explained)
 	}

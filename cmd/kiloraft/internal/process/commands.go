@@ -17,6 +17,7 @@ func Commands(cc *cli.Context, runServer func(context.Context, server.Config) er
 
 // CertCommand returns `cert`.
 func CertCommand(cc *cli.Context) *cobra.Command {
-	return cli.Group("cert", "Create certificates for mutual TLS (mTLS)",
-		certCreateCACommand(cc), certCreateNodeCommand(cc), certCreateClientCommand(cc))
+	return cli.Group("cert", "Create, list and revoke certificates for mutual TLS (mTLS)",
+		certCreateCACommand(cc), certCreateNodeCommand(cc), certCreateClientCommand(cc),
+		cli.ReadOnly(certStatusCommand(cc)), certRevokeCommand(cc))
 }
