@@ -29,6 +29,7 @@ type LimitsCopy struct {
 	record   *catalog.LimitsRecord // as last read
 	stored   *catalog.LimitsRecord // the last that was committed to the store
 	follower follower
+	writer   limitsWriter
 }
 
 // newLimitsCopy loads the copy from the node's store.
@@ -43,6 +44,11 @@ func newLimitsCopy(n *Node) (*LimitsCopy, error) {
 	}
 	c := &LimitsCopy{node: n, record: record, stored: record}
 	c.follower = follower{now: n.cfg.Env.Now, read: c.read, waitersMax: limitsWaitersMax}
+	c.writer.commit = func(edit limitsEdit, done func(*catalog.LimitsRecord, error)) {
+		n.maintenance.catalog.ChangeLimits(edit, func(record *catalog.LimitsRecord, err error) {
+			n.queue.Submit(func() { done(record, err) })
+		})
+	}
 	c.current.Store(record.Set)
 	return c, nil
 }
@@ -61,9 +67,10 @@ func (c *LimitsCopy) Subscribe(f func(*limits.Set)) {
 	f(c.Current())
 }
 
-// Change is catalog.ChangeLimits. It waits for no node's copy, not even for this one.
+// Change is catalog.ChangeLimits. It waits for no node's copy, not even for this one. The record that done gets may
+// have later changes, too.
 func (c *LimitsCopy) Change(edit func(current *limits.Set) (*limits.Set, error), done func(*catalog.LimitsRecord, error)) {
-	c.node.maintenance.catalog.ChangeLimits(edit, done)
+	c.node.queue.Submit(func() { c.writer.change(edit, done) })
 }
 
 // Refresh calls done, from a step, when Current and the subscribers have every change that was committed before the call.

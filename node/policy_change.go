@@ -6,6 +6,9 @@ package node
 //  2. List the members. A node that registers later reads the record later, too.
 //  3. Ask each to refresh its copy. Return when all have, or when the lease of any older copy has ended.
 //
+// Each commit writes the whole policy, and each node decodes it. So the changes that wait at a node share one commit
+// (group commit). Each of them still sees the result of the one before, and checks its caller against that.
+//
 // If a clock fails, a node may hold an older copy after that. It hears of the change by other means (policy_heard.go).
 //
 // The last shortcut does not hold for a copy with authentication off, which never expires. So from the commit that switches it
@@ -32,6 +35,9 @@ import (
 // policyChangesMax bounds the calls of Change that are under way on a node.
 const policyChangesMax = 512
 
+// policyGroupMax bounds the changes of one commit. Each takes a copy of the policy, all in one step.
+const policyGroupMax = 64
+
 // errAskFirst ends the commit of a change that switches authentication on before the members were asked.
 var errAskFirst = errors.New("the members must be asked first")
 
@@ -41,6 +47,7 @@ type policyChange struct {
 	done     func(*auth.Policy, error)
 	deadline time.Duration // for the beginning of its commit
 	asked    bool          // all members have answered before the commit
+	alone    bool          // a commit that it shared has failed
 }
 
 // Change changes the policy, at most once. change gets the cluster's current policy, against which it checks its caller, and a
@@ -63,7 +70,7 @@ func (c *PolicyCopy) Change(change func(current *auth.View, next *auth.Policy) e
 	c.queue.Submit(func() { c.enqueue(p) })
 }
 
-// enqueue commits a node's changes one by one, because they would only lose races against each other. Their later phases overlap.
+// enqueue commits a node's changes in order, because they would only lose races against each other. Their later phases overlap.
 func (c *PolicyCopy) enqueue(p *policyChange) {
 	p.deadline = c.env.Now() + c.node.requestTimeout()
 	if c.changes = append(c.changes, p); len(c.changes) == 1 {
@@ -79,23 +86,69 @@ func (c *PolicyCopy) commitNext() {
 	if len(c.changes) == 0 {
 		return
 	}
-	p := c.changes[0]
-	edit := func(current *catalog.PolicyRecord) (*catalog.PolicyRecord, error) { return c.edit(p, current) }
+	p, group := c.changes[0], 1
+	edit := func(current *catalog.PolicyRecord) (*catalog.PolicyRecord, error) {
+		group = 1
+		return c.edit(p, current, func(next *auth.Policy) *auth.Policy {
+			next, group = c.addWaiting(next)
+			return next
+		})
+	}
 	c.catalog.ChangePolicy(c.held.Load().record, edit, func(record *catalog.PolicyRecord, err error) {
-		c.changes = slices.Delete(c.changes, 0, 1)
-		c.commitNext()
-		switch {
-		case errors.Is(err, errAskFirst):
-			c.askBeforeEnabling(p)
-		case err != nil:
-			p.done(nil, err)
-		default:
-			c.spread(record, p.done)
-		}
+		c.endCommit(group, record, err)
 	})
 }
 
-func (c *PolicyCopy) edit(p *policyChange, current *catalog.PolicyRecord) (*catalog.PolicyRecord, error) {
+// endCommit passes on the outcome of a commit of the first n changes.
+func (c *PolicyCopy) endCommit(n int, record *catalog.PolicyRecord, err error) {
+	group := slices.Clone(c.changes[:n])
+	if n > 1 && err != nil && !errors.Is(err, shard.ErrUndetermined) {
+		for _, p := range group { // nothing was written, and the error may be about one of them, such as auth.ErrTooLarge
+			p.alone = true
+		}
+		c.commitNext()
+		return
+	}
+	c.changes = slices.Delete(c.changes, 0, n)
+	c.commitNext()
+	done := func(result *auth.Policy, err error) {
+		for _, p := range group {
+			p.done(result, err)
+		}
+	}
+	switch {
+	case errors.Is(err, errAskFirst):
+		c.askBeforeEnabling(group[0])
+	case err != nil:
+		done(nil, err)
+	default:
+		c.spread(record, done)
+	}
+}
+
+// addWaiting gets the result of the first change, and makes those that follow it. It returns their result, and the
+// number of changes in that.
+//
+// It stops before a change that fails, because a refusal must rest on a policy that is committed. It also stops before
+// one that switches authentication on or off, which has phases of its own.
+func (c *PolicyCopy) addWaiting(policy *auth.Policy) (_ *auth.Policy, n int) {
+	for n = 1; n < min(len(c.changes), policyGroupMax); n++ {
+		p, next := c.changes[n], policy.Clone()
+		if p.alone || c.env.Now() >= p.deadline {
+			break
+		}
+		if err := p.change(auth.NewView(policy), next); err != nil || !bytes.Equal(next.TokenKey, policy.TokenKey) {
+			break
+		}
+		policy = next
+	}
+	return policy, n
+}
+
+// edit makes the change p. extend adds the changes that share its commit.
+func (c *PolicyCopy) edit(
+	p *policyChange, current *catalog.PolicyRecord, extend func(*auth.Policy) *auth.Policy,
+) (*catalog.PolicyRecord, error) {
 	held := c.held.Load()
 	view, next := held.view, current.Policy.Clone()
 	if !current.HasPolicyOf(held.record) {
@@ -103,6 +156,9 @@ func (c *PolicyCopy) edit(p *policyChange, current *catalog.PolicyRecord) (*cata
 	}
 	if err := p.change(view, next); err != nil || next.Revision == current.Policy.Revision {
 		return nil, err
+	}
+	if !p.alone && bytes.Equal(next.TokenKey, current.Policy.TokenKey) {
+		next = extend(next)
 	}
 	if next.HasPrivileges() && !current.HasHistory() { // a record with a history is of that version already
 		if err := c.node.ClusterVersions().Require(clusterversion.V16); err != nil {

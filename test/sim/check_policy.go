@@ -49,6 +49,12 @@ func (ck *Checker) checkPolicyRecord(value []byte) {
 		ck.Fail("the record of the policy has a history at cluster version %d", ck.versions.active)
 	}
 	before := p.record.Policy
+	marks := 0 // of the changes that share the commit; the policies between them are in no log
+	for _, u := range record.Policy.Users {
+		if strings.Contains(u.Name, "/") && before.User(u.Name) == nil {
+			marks++
+		}
+	}
 	for _, u := range record.Policy.Users {
 		caller, _, isMark := strings.Cut(u.Name, "/")
 		switch {
@@ -58,7 +64,7 @@ func (ck *Checker) checkPolicyRecord(value []byte) {
 			ck.Fail("the change %s of the policy takes effect twice", u.Name)
 		case p.refused[u.Name]:
 			ck.Fail("the change %s of the policy takes effect after it was refused", u.Name)
-		case before.Enabled && !auth.NewView(before).Rights(caller).IsRoot():
+		case u.NoPassword, marks == 1 && before.Enabled && !auth.NewView(before).Rights(caller).IsRoot():
 			ck.Fail("the change %s replaces revision %d of the policy, in which its caller is not root", u.Name, before.Revision)
 		}
 		p.applied[u.Name] = true

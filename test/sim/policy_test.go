@@ -36,6 +36,7 @@ var policyScenarios = map[string]struct {
 	"RecordFallsBehind":    {script: recordFallsBehind},
 	"HearsFromItsStore":    {script: hearsFromItsStore},
 	"RevokedRootWrites":    {script: revokedRootWrites},
+	"ChangesShareACommit":  {script: changesShareACommit},
 	"EnableWithNodeDown":   {script: enableWithNodeDown},
 	"RestartWithoutMeta":   {script: restartWithoutMeta},
 	"JoinDuringEnable":     {script: joinDuringEnable, joiners: 2},
@@ -248,6 +249,42 @@ func revokedRootWrites(u upgrade) {
 	u.Until("the revocation is committed", func() bool { return !u.checker.policy.record.Policy.User("ann").HasRole(auth.Root) })
 	err := u.beginChange(unaware, "ann", grantRoot("ann"))()
 	u.Require(errors.Is(err, rpctypes.ErrGRPCPermissionDenied), "the change of a revoked root returns %v", err)
+}
+
+// changesShareACommit begins many changes at once at one node. Each has the outcome that it would have had alone.
+func changesShareACommit(u upgrade) {
+	called := u.nodes[0]
+	u.enableWithLeader(called)
+	tooLarge := func(next *auth.Policy) error {
+		permission := auth.Permission{Access: auth.Read, Key: make([]byte, auth.RecordBytesMax)}
+		return errors.Join(next.AddRole("large"), next.GrantPermission("large", permission))
+	}
+	type change struct {
+		caller string
+		edit   func(*auth.Policy) error
+		want   error
+	}
+	commitsOf := func(changes ...change) uint64 {
+		before := u.checker.policy.record.Sequence
+		var outcomes []func() error
+		for _, c := range changes {
+			outcomes = append(outcomes, u.beginChange(called, c.caller, c.edit))
+		}
+		for i, outcome := range outcomes {
+			err := outcome()
+			u.Require(errors.Is(err, changes[i].want), "change %d returns %v, not %v", i, err, changes[i].want)
+		}
+		return u.checker.policy.record.Sequence - before
+	}
+	harmless := change{auth.Root, grantRoot("bob"), nil}
+	commits := commitsOf(slices.Repeat([]change{harmless}, 20)...)
+	u.Require(commits <= 2, "20 changes take %d commits", commits)
+	commitsOf(harmless, change{auth.Root, revokeRoot("ann"), nil},
+		change{"ann", grantRoot("ann"), rpctypes.ErrGRPCPermissionDenied},
+		change{"bob", grantRoot("ann"), nil}, change{"ann", revokeRoot("bob"), nil}, harmless)
+	commitsOf(harmless, harmless, change{auth.Root, tooLarge, auth.ErrTooLarge}, harmless)
+	commits = commitsOf(harmless, change{auth.Root, disable, nil}, harmless)
+	u.Require(commits == 3, "switching authentication off between two changes takes %d commits", commits)
 }
 
 func enableWithNodeDown(u upgrade) {

@@ -63,7 +63,7 @@ func (p *policyWorkload) change(n *Node, caller string, edit func(*auth.Policy) 
 		if current.Policy().Enabled && !current.Rights(caller).IsRoot() {
 			return rpctypes.ErrGRPCPermissionDenied
 		}
-		if err := addMark(next, mark); err != nil {
+		if err := addMark(next, mark, ck.policy.applied); err != nil {
 			return err
 		}
 		return edit(next)
@@ -79,19 +79,22 @@ func (p *policyWorkload) change(n *Node, caller string, edit func(*auth.Policy) 
 	})
 }
 
-// addMark also adds the users that edits need, and removes another mark if there are too many.
-func addMark(next *auth.Policy, mark string) error {
+// addMark also adds the users that edits need, and removes another mark if there are too many, and the log has
+// shown it. A mark has NoPassword if its caller is not root in the policy that the change edits.
+func addMark(next *auth.Policy, mark string, applied map[string]bool) error {
 	var err error
+	caller, _, _ := strings.Cut(mark, "/")
+	forbidden := next.Enabled && !auth.NewView(next.Clone()).Rights(caller).IsRoot()
 	if next.User(auth.Root) == nil {
 		for _, name := range append([]string{auth.Root}, deputies...) {
 			err = errors.Join(err, next.AddUser(name, nil, false), next.GrantRole(name, auth.Root))
 		}
 	}
-	if len(next.Users) > len(deputies)+policyMarksMax && next.User(mark) == nil {
-		other := slices.IndexFunc(next.Users, func(u auth.User) bool { return strings.Contains(u.Name, "/") })
+	other := slices.IndexFunc(next.Users, func(u auth.User) bool { return applied[u.Name] })
+	if len(next.Users) > len(deputies)+policyMarksMax && next.User(mark) == nil && other >= 0 {
 		err = errors.Join(err, next.DeleteUser(next.Users[other].Name))
 	}
-	return errors.Join(err, next.AddUser(mark, nil, false))
+	return errors.Join(err, next.AddUser(mark, nil, forbidden))
 }
 
 // withoutGuests returns an edit that first deletes all guests.

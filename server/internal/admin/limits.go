@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/kiloraft/kiloraft/access/limits"
@@ -70,9 +71,17 @@ func (s *Service) SetLimit(ctx context.Context, q *pb.SetLimitRequest) (*pb.SetL
 		return nil, err
 	}
 	if !q.DryRun {
-		if after, r.SilentNodes, err = s.changeOwnLimits(ctx, edit); err != nil {
+		// The record that is committed may have a later change of this limit, so the answer is this edit's result.
+		var own atomic.Pointer[limits.Set]
+		_, r.SilentNodes, err = s.changeOwnLimits(ctx, func(current *limits.Set) (*limits.Set, error) {
+			next, err := edit(current)
+			own.Store(next)
+			return next, err
+		})
+		if err != nil {
 			return nil, err
 		}
+		after = own.Load()
 	}
 	l, _ := after.Find(target)
 	r.Limit = api.FromLimit(l)
