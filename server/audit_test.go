@@ -65,6 +65,8 @@ func TestAuditLogHasEveryKindOfEventAndNoSecret(t *testing.T) {
 	}
 	succeed(pb.NewAdminClient(admin).SetSetting(ctx, &pb.SetSettingRequest{Name: "kv.retention", Value: "30m"}))
 	expect(`change Admin.SetSetting ok /admin/admin {"setting":"kv.retention","set_to":"30m"}`)
+	succeed(pb.NewAdminClient(admin).ResetSetting(ctx, &pb.ResetSettingRequest{Name: "kv.retention"}))
+	expect(`change Admin.ResetSetting ok /admin/admin {"setting":"kv.retention"}`)
 
 	users := etcdpb.NewAuthClient(admin)
 	for _, name := range []string{"root", "alice"} {

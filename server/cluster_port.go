@@ -26,7 +26,7 @@ func (s *server) newClusterRPC() *grpc.Server {
 		Info: s.info, SupportedBy: s.node.Host().SupportedBy, UnixNow: unixNow, Rates: s.node.Rates(),
 		Roster: s.node.Members().Known, StoredLocality: s.storedLocality,
 		History: s.history, Founding: s.node.Founding().Err, MayBeStandby: s.standby.hint.Load,
-		ElectionTimeout: s.cfg.electionTimeout(),
+		ElectionTimeout: s.cfg.electionTimeout(), MemberSettings: memberSettings(s.cfg.Member),
 	})
 	s.admin.Store(service)
 	s.control = s.security.gate().control(rpc, refusingOtherClusters(s.identity.Cluster, s.calls.countUnary))

@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"strconv"
 
@@ -70,9 +71,30 @@ func (h *historyFlags) changes(values []catalog.SettingValue) (changes []setting
 	if upgraded && retention.Value == period && period > retention.Default {
 		changes = append(changes, settingChange{retention.Name, retention.Format(retention.Default)})
 	}
-	quota := min(cmp.Or(h.flags.QuotaBytes, etcdQuotaBytes), size.Max)
+	quota := memberQuota(h.flags)
 	if given := h.flags.QuotaBytes != 0; given || size.Value < quota {
 		follow(size, given, strconv.FormatInt(quota, 10))
 	}
 	return changes
+}
+
+// memberQuota returns the value of etcd.history_size that a member's flags stand for.
+func memberQuota(flags *member.Config) int64 {
+	size, _ := catalog.FindSetting(catalog.EtcdHistorySize) // it exists
+	return min(cmp.Or(flags.QuotaBytes, etcdQuotaBytes), size.Max)
+}
+
+// memberSettings returns the settings that a member writes into a new cluster, or nil for another node. A reset returns
+// to these. The default of etcd.compaction would drop history that etcd keeps.
+func memberSettings(flags *member.Config) map[string]string {
+	if flags == nil {
+		return nil
+	}
+	settings := map[string]string{
+		catalog.EtcdCompaction:  flags.Compaction.String(),
+		catalog.EtcdHistorySize: strconv.FormatInt(memberQuota(flags), 10),
+		catalog.SnapshotRate:    memberSnapshotRate,
+	}
+	maps.Copy(settings, flags.Settings)
+	return settings
 }

@@ -366,6 +366,20 @@ func TestChosenHistorySettingsOutlastAStartWithoutFlags(t *testing.T) {
 	restart(autocompact.Policy{Off: true}, 0, "8h 1GiB")
 	restart(autocompact.Policy{Revisions: 5}, 1<<20, "5 revisions 1MiB")
 	restart(autocompact.Policy{Off: true}, 0, "off 2GiB")
+
+	// A reset returns to etcd's default, which keeps all history. It also ends the choice of the earlier value.
+	admin := pb.NewAdminClient(n.conn)
+	must(admin.SetSetting(t.Context(), &pb.SetSettingRequest{Name: catalog.EtcdCompaction, Value: "8h"}))
+	for name, want := range map[string]string{
+		catalog.EtcdCompaction: "off", catalog.EtcdHistorySize: "2GiB", catalog.SnapshotRate: "256MiB",
+	} {
+		s := must(admin.ResetSetting(t.Context(), &pb.ResetSettingRequest{Name: name})).Setting
+		if s.Value != want || s.MemberValue != want {
+			t.Errorf("a reset gives %v, want %s", s, want)
+		}
+	}
+	restart(autocompact.Policy{Period: 8 * time.Hour}, 0, "8h 2GiB")
+	restart(autocompact.Policy{Off: true}, 0, "off 2GiB")
 }
 
 func TestFiveMembersAreFiveVoters(t *testing.T) {

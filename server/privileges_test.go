@@ -47,6 +47,7 @@ var (
 		Cluster/ExplainPlacement Diagnosis/Callers Diagnosis/Certificates Debug/Capture Standby/Get`))
 	openToOperate = slices.Concat(openToMonitor, strings.Fields(`Diagnosis/PlanSplit Admin/ChangeReplicas Admin/DrainNode
 		Admin/DecommissionNode Admin/CancelOperation Admin/TransferLeader Admin/SetSetting Admin/SetLimit
+		Admin/ResetSetting
 		Admin/RemoveLimit Admin/SetPin Admin/RemovePin Admin/CheckShard Admin/SplitShard Admin/MergeShards
 		Admin/MergePrefix Admin/ScatterPrefix Admin/UnsplitShards Admin/ScatterShards Admin/FinalizeUpgrade
 		Cluster/MemberRemove Maintenance/Defragment Maintenance/MoveLeader`))
@@ -284,6 +285,10 @@ func TestOperateLeadsNoFurther(t *testing.T) {
 			t.Errorf("setting %s: %v", s.Name, err)
 		} else if forRoot {
 			succeed(admin.SetSetting(n.as("root"), q))
+		}
+		_, err := admin.ResetSetting(ctx, &pb.ResetSettingRequest{Name: s.Name})
+		if isDenied(err) != forRoot || (!forRoot && err != nil) {
+			t.Errorf("resetting %s: %v", s.Name, err)
 		}
 	}
 	succeed(n.users.RoleGrantPermission(n.ctx, "operate", "own/", "own0", clientv3.PermissionType(clientv3.PermRead)))

@@ -846,6 +846,7 @@ const (
 	Admin_Init_FullMethodName                = "/kiloraft.v1.Admin/Init"
 	Admin_TransferLeader_FullMethodName      = "/kiloraft.v1.Admin/TransferLeader"
 	Admin_SetSetting_FullMethodName          = "/kiloraft.v1.Admin/SetSetting"
+	Admin_ResetSetting_FullMethodName        = "/kiloraft.v1.Admin/ResetSetting"
 	Admin_SetLimit_FullMethodName            = "/kiloraft.v1.Admin/SetLimit"
 	Admin_RemoveLimit_FullMethodName         = "/kiloraft.v1.Admin/RemoveLimit"
 	Admin_SetPin_FullMethodName              = "/kiloraft.v1.Admin/SetPin"
@@ -896,6 +897,8 @@ type AdminClient interface {
 	// SetSetting changes a setting of the cluster. Every node uses it within seconds, without a
 	// restart.
 	SetSetting(ctx context.Context, in *SetSettingRequest, opts ...grpc.CallOption) (*SetSettingResponse, error)
+	// ResetSetting takes back what SetSetting has set. The setting then has its member_value, or else its default. It may be repeated.
+	ResetSetting(ctx context.Context, in *ResetSettingRequest, opts ...grpc.CallOption) (*SetSettingResponse, error)
 	// SetLimit creates or changes a limit, and returns when the nodes that answer enforce it. A prefix first gets kept borders at
 	// both ends. It may be repeated.
 	SetLimit(ctx context.Context, in *SetLimitRequest, opts ...grpc.CallOption) (*SetLimitResponse, error)
@@ -1014,6 +1017,16 @@ func (c *adminClient) SetSetting(ctx context.Context, in *SetSettingRequest, opt
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SetSettingResponse)
 	err := c.cc.Invoke(ctx, Admin_SetSetting_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) ResetSetting(ctx context.Context, in *ResetSettingRequest, opts ...grpc.CallOption) (*SetSettingResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetSettingResponse)
+	err := c.cc.Invoke(ctx, Admin_ResetSetting_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1383,6 +1396,8 @@ type AdminServer interface {
 	// SetSetting changes a setting of the cluster. Every node uses it within seconds, without a
 	// restart.
 	SetSetting(context.Context, *SetSettingRequest) (*SetSettingResponse, error)
+	// ResetSetting takes back what SetSetting has set. The setting then has its member_value, or else its default. It may be repeated.
+	ResetSetting(context.Context, *ResetSettingRequest) (*SetSettingResponse, error)
 	// SetLimit creates or changes a limit, and returns when the nodes that answer enforce it. A prefix first gets kept borders at
 	// both ends. It may be repeated.
 	SetLimit(context.Context, *SetLimitRequest) (*SetLimitResponse, error)
@@ -1485,6 +1500,9 @@ func (UnimplementedAdminServer) TransferLeader(context.Context, *TransferLeaderR
 }
 func (UnimplementedAdminServer) SetSetting(context.Context, *SetSettingRequest) (*SetSettingResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetSetting not implemented")
+}
+func (UnimplementedAdminServer) ResetSetting(context.Context, *ResetSettingRequest) (*SetSettingResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ResetSetting not implemented")
 }
 func (UnimplementedAdminServer) SetLimit(context.Context, *SetLimitRequest) (*SetLimitResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetLimit not implemented")
@@ -1662,6 +1680,24 @@ func _Admin_SetSetting_Handler(srv interface{}, ctx context.Context, dec func(in
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AdminServer).SetSetting(ctx, req.(*SetSettingRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_ResetSetting_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ResetSettingRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).ResetSetting(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_ResetSetting_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).ResetSetting(ctx, req.(*ResetSettingRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -2314,6 +2350,10 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SetSetting",
 			Handler:    _Admin_SetSetting_Handler,
+		},
+		{
+			MethodName: "ResetSetting",
+			Handler:    _Admin_ResetSetting_Handler,
 		},
 		{
 			MethodName: "SetLimit",

@@ -30,7 +30,7 @@ var classes = byField(map[Class]string{
 		NodeInfo.address NodeInfo.http_address NodeInfo.version NodeInfo.state NodeInfo.locality
 		RecurringRefusal.method RefusedStore.address RefusedStore.reason
 		ReplicaInfo.split_reason ReplicaCheck.state HeldPart.attempt Operation.kind Operation.state Restore.phase
-		Setting.name Setting.kind Setting.value Setting.default Setting.min Setting.max Setting.doc
+		Setting.name Setting.kind Setting.value Setting.default Setting.min Setting.max Setting.doc Setting.member_value
 		HistoryNode.gap ClusterEvent.kind ClusterEvent.name ClusterEvent.value CallerRow.method
 		ShardEvent.kind HistoryResponse.events_warning ForecastChange.kind StandbyStatus.state CaptureResponse.content`,
 	Internal: `

@@ -442,6 +442,29 @@ func (c *Catalog) ChooseSetting(name, text string, done func(SettingValue, error
 	})
 }
 
+// ResetSetting takes back an operator's choice. It writes memberValue, the value that a member of `kiloraft etcd` would
+// write at its start. If that is empty it removes the record, which is not the same as writing the default: see
+// SettingValue.Set.
+func (c *Catalog) ResetSetting(name, memberValue string, done func(SettingValue, error)) {
+	s, err := FindSetting(name)
+	if err != nil {
+		done(SettingValue{}, err)
+		return
+	}
+	r := &request{c: c, what: "resetting setting " + name, end: func(err error) { done(SettingValue{}, err) }}
+	r.run(func() {
+		r.do(shard.Command{Kind: shard.KindDelete, Key: choiceKey(name)}, func(shard.Result) {
+			if memberValue != "" {
+				c.SetSetting(name, memberValue, done)
+				return
+			}
+			r.do(shard.Command{Kind: shard.KindDelete, Key: settingKey(name)}, func(shard.Result) {
+				done(SettingValue{Setting: s, Value: s.Default}, nil)
+			})
+		})
+	})
+}
+
 func choiceKey(name string) []byte { return settingKey("~chosen/" + name) }
 
 func (c *Catalog) putSetting(key []byte, name, text string, done func(SettingValue, error)) {

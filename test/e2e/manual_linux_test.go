@@ -47,6 +47,10 @@ func TestManual(t *testing.T) {
 			}
 			for _, line := range lines {
 				text, printed, _ := strings.Cut(line, "\n")
+				if strings.HasSuffix(text, "<<'END'") {
+					r.check(text, "", r.run(line+"\n"))
+					continue
+				}
 				r.checkOutput(text, printed, r.typeLine(text))
 			}
 			if slices.Contains(setUpPages, p.path) {
@@ -59,6 +63,9 @@ func TestManual(t *testing.T) {
 	}
 }
 
+// shellCommand matches a line, or a command with its here-document.
+var shellCommand = regexp.MustCompile(`(?m)^.*<<'END'\n(?s:.*?)\nEND$|^.+$`)
+
 // commands returns the lines of the code blocks that have the language sh, or none. The commands of a console block are
 // followed by their lines of output.
 func (p page) commands() (lines []string) {
@@ -68,7 +75,7 @@ func (p page) commands() (lines []string) {
 			continue
 		}
 		if language == "sh" || language == "" {
-			lines = append(lines, strings.Split(strings.ReplaceAll(code, "\\\n", ""), "\n")...)
+			lines = append(lines, shellCommand.FindAllString(strings.ReplaceAll(code, "\\\n", ""), -1)...)
 		} else if language == "console" {
 			lines = append(lines, strings.Split("\n"+code, "\n$ ")...)
 		}

@@ -50,6 +50,8 @@ type Config struct {
 	MayBeStandby func() bool
 	// UnixNow returns the wall clock, for records that operators read.
 	UnixNow func() uint64
+	// MemberSettings has the values that a member of `kiloraft etcd` sets by itself, by name. Other nodes have none.
+	MemberSettings map[string]string
 	// ElectionTimeout extends the timeouts of commands to shards.
 	ElectionTimeout retry.ElectionTimeout
 }

@@ -18,26 +18,47 @@ func (s *Service) ListSettings(ctx context.Context, _ *pb.ListSettingsRequest) (
 	}
 	r := &pb.ListSettingsResponse{}
 	for i := range values {
-		r.Settings = append(r.Settings, toSetting(&values[i]))
+		r.Settings = append(r.Settings, s.toSetting(&values[i]))
 	}
 	return r, nil
 }
 
 // SetSetting writes a setting to the meta shard. All nodes apply it within seconds.
 func (s *Service) SetSetting(ctx context.Context, q *pb.SetSettingRequest) (*pb.SetSettingResponse, error) {
-	setting, err := catalog.FindSetting(q.Name)
+	if err := s.checkMayChange(ctx, q.Name); err != nil {
+		return nil, err
+	}
+	return s.changeSetting(ctx, func(done func(catalog.SettingValue, error)) {
+		s.cfg.Catalog.ChooseSetting(q.Name, q.Value, done)
+	})
+}
+
+// ResetSetting gives a setting the value that it would have if no operator had set it.
+func (s *Service) ResetSetting(ctx context.Context, q *pb.ResetSettingRequest) (*pb.SetSettingResponse, error) {
+	if err := s.checkMayChange(ctx, q.Name); err != nil {
+		return nil, err
+	}
+	return s.changeSetting(ctx, func(done func(catalog.SettingValue, error)) {
+		s.cfg.Catalog.ResetSetting(q.Name, s.cfg.MemberSettings[q.Name], done)
+	})
+}
+
+// checkMayChange returns an error unless a setting exists, and the caller may change it.
+func (s *Service) checkMayChange(ctx context.Context, name string) error {
+	setting, err := catalog.FindSetting(name)
 	if err == nil && setting.RootOnly {
 		err = requireRoot(ctx, "a change of "+setting.Name)
 	}
 	if err == nil {
 		err = setting.CheckVersion(s.cfg.Node.ClusterVersions())
 	}
-	if err != nil {
-		return nil, err
-	}
-	v, err := await.MetaWrite(ctx, func(done func(catalog.SettingValue, error)) {
-		s.cfg.Catalog.ChooseSetting(q.Name, q.Value, done)
-	})
+	return err
+}
+
+func (s *Service) changeSetting(
+	ctx context.Context, write func(done func(catalog.SettingValue, error)),
+) (*pb.SetSettingResponse, error) {
+	v, err := await.MetaWrite(ctx, write)
 	if err != nil {
 		return nil, err
 	}
@@ -49,7 +70,7 @@ func (s *Service) SetSetting(ctx context.Context, q *pb.SetSettingRequest) (*pb.
 	case catalog.PlacementReplicas:
 		s.awaitPlacement(ctx, func(c *clusterView) bool { return c.replicasSetting() == int(v.Value) })
 	}
-	return &pb.SetSettingResponse{Setting: toSetting(&v)}, nil
+	return &pb.SetSettingResponse{Setting: s.toSetting(&v)}, nil
 }
 
 // applyTimeout bounds awaitPlacement. Without a leader of the meta shard placement does nothing anyway.
@@ -72,10 +93,15 @@ func (s *Service) awaitPlacement(ctx context.Context, applied func(*clusterView)
 	}
 }
 
-func toSetting(v *catalog.SettingValue) *pb.Setting {
+func (s *Service) toSetting(v *catalog.SettingValue) *pb.Setting {
 	m := &pb.Setting{
 		Name: v.Name, Kind: string(v.Kind), Value: v.Canonical(), Default: v.Format(v.Default), Min: v.Format(v.Min), Max: v.Format(v.Max),
 		Doc: v.Doc, Set: v.Set, ZeroAllowed: v.Off,
+	}
+	if text, found := s.cfg.MemberSettings[v.Name]; found {
+		if own, err := v.ParseValue(text); err == nil {
+			m.MemberValue = own.Canonical()
+		}
 	}
 	if v.Err != nil {
 		m.Problem = v.Err.Error()

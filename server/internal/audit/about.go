@@ -192,6 +192,8 @@ func (a *about) takeCluster(request any) {
 		a.Operation = q.Id
 	case *pb.SetSettingRequest:
 		a.Setting = text(q.Name)
+	case *pb.ResetSettingRequest:
+		a.Setting = text(q.Name)
 	case *pb.AdvanceRevisionRequest:
 		a.Revision = q.Revision
 	case *pb.BeginRestoreRequest:

@@ -58,6 +58,7 @@ var Table = map[string]Rule{
 	pb.Admin_CancelOperation_FullMethodName:  Admins | Operate,
 	pb.Admin_TransferLeader_FullMethodName:   Admins | Operate,
 	pb.Admin_SetSetting_FullMethodName:       Admins | Operate,
+	pb.Admin_ResetSetting_FullMethodName:     Admins | Operate,
 	pb.Admin_SetLimit_FullMethodName:         Admins | Operate,
 	pb.Admin_RemoveLimit_FullMethodName:      Admins | Operate,
 	pb.Admin_SetPin_FullMethodName:           Admins | Operate,

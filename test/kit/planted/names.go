@@ -313,6 +313,10 @@ const (
 	DisableOpens                Bug = "disable-opens: with auth off anybody is served"
 	OldStoreAdmitted            Bug = "old-store-admitted: marks are not compared"
 	RevokedRootWrites           Bug = "revoked-root-writes: checked against the copy"
+	GroupSeesOldPolicy          Bug = "group-sees-old-policy: checked against the policy before the shared commit"
+	ApplyGrantsToLeaver         Bug = "apply-grants-to-leaver: a role gains a permission before it loses a holder"
+	ApplyGrantsOldRole          Bug = "apply-grants-old-role: a role gains a holder before it loses a permission"
+	ApplyLocksOutCaller         Bug = "apply-locks-out-caller: only root is protected"
 	LeaseFromAnswer             Bug = "lease-from-answer: not from the start of the read"
 	StaleServes                 Bug = "stale-serves: a copy of the policy never expires"
 	ReturnsEarly                Bug = "returns-early: a silent node's lease still holds"
@@ -537,6 +541,7 @@ func Bugs() []Bug {
 		StagedOnFullDisk, StandbyNamesNewest,
 		LeaseBeforeDeletes, LagFromHeartbeat, CompactionSkipped, WipedSourceFollowed, UnfencedFirst,
 		AllUnavailable, StreamsAsLearner, RefusedAfterEffect,
+		GroupSeesOldPolicy, ApplyGrantsToLeaver, ApplyGrantsOldRole, ApplyLocksOutCaller,
 		RevokedRootWrites, LeaseFromAnswer, StaleServes, ReturnsEarly, EnableSkipsNode, RecoverOpens,
 		PolicyUnheard, PolicyNotOnTransport, PolicyNotOnStreams, ServesDespiteNews, OutdatedProposed,
 		OutdatedLeaseChange, RetryUnchecked, StreamWriteUnchecked, RecordStaysBehind}

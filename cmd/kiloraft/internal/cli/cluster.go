@@ -57,6 +57,14 @@ func (cc *Context) Credentials() (credentials.TransportCredentials, error) {
 		}
 		return certs.Plaintext(), nil
 	}
+	source, err := cc.openCertificate()
+	if err != nil {
+		return nil, err
+	}
+	return source.ClientCredentials(), nil
+}
+
+func (cc *Context) openCertificate() (*certs.Source, error) {
 	source, err := certs.OpenClient(cc.Global.CertsDir, cc.Global.client, cc.Logger("warn"))
 	if _, ok := errors.AsType[*certs.SeveralClientsError](err); ok {
 		return nil, Usagef("--client is missing: %v", err)
@@ -64,7 +72,23 @@ func (cc *Context) Credentials() (credentials.TransportCredentials, error) {
 	if err != nil {
 		return nil, fmt.Errorf("--certs-dir: %w", err)
 	}
-	return source.ClientCredentials(), nil
+	return source, nil
+}
+
+// Caller returns the user on whose rights the command depends while authentication is on: that of --user, or else the
+// common name of its certificate. It is "" for an admin or a node. It is known after Target.
+func (cc *Context) Caller() (string, error) {
+	if cc.UserName() != "" || cc.Global.CertsDir == "" {
+		return cc.UserName(), nil
+	}
+	source, err := cc.openCertificate()
+	if err != nil {
+		return "", err
+	}
+	if id := source.Identity(); id.Role != certs.Admin && id.Role != certs.Node {
+		return id.Name, nil
+	}
+	return "", nil
 }
 
 // WithTimeout bounds ctx by --timeout.

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -12,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"go.yaml.in/yaml/v3"
 
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/syntax"
 	"github.com/kiloraft/kiloraft/internal/input"
 )
 
@@ -108,32 +108,22 @@ func readDocument(file io.Reader) (*yaml.Node, error) {
 	if err == nil {
 		content, err = input.DecodeText(content)
 	}
-	only := &yaml.Node{}
-	for decoder := yaml.NewDecoder(bytes.NewReader(content)); err == nil; {
-		var document yaml.Node
-		switch err = decoder.Decode(&document); {
-		case err == io.EOF:
-			return only, nil
-		case err != nil || document.Content[0].ShortTag() == "!!null":
-		case only.IsZero():
-			only = document.Content[0]
-		default:
-			err = fmt.Errorf("line %d: a second document begins; remove the ---", document.Line)
-		}
+	if err != nil {
+		return nil, err
 	}
-	return nil, err
+	return syntax.OnlyDocument(content)
 }
 
 // FlagTextOf returns a value of YAML as a flag would have it.
 func FlagTextOf(value *yaml.Node) (string, error) {
 	elements := []*yaml.Node{value}
-	if value = Unaliased(value); value.Kind == yaml.SequenceNode {
+	if value = syntax.Unaliased(value); value.Kind == yaml.SequenceNode {
 		elements = value.Content
 	}
 	var texts []string
 	size := 0
 	for _, e := range elements {
-		if e = Unaliased(e); e.Kind != yaml.ScalarNode {
+		if e = syntax.Unaliased(e); e.Kind != yaml.ScalarNode {
 			return "", errors.New("must be a value, or a list of values")
 		}
 		size += len(e.Value)
@@ -145,12 +135,4 @@ func FlagTextOf(value *yaml.Node) (string, error) {
 		}
 	}
 	return strings.Join(texts, ","), nil
-}
-
-// Unaliased returns the node of YAML that an alias stands for, and any other one itself.
-func Unaliased(n *yaml.Node) *yaml.Node {
-	if n.Kind == yaml.AliasNode {
-		return n.Alias
-	}
-	return n
 }

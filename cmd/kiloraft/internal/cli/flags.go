@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/syntax"
 	"github.com/kiloraft/kiloraft/internal/input"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
@@ -97,14 +98,13 @@ func ArgumentNames(required int, names ...string) cobra.PositionalArgs {
 // NoArguments is the check of commands that take flags only.
 var NoArguments = ArgumentNames(0)
 
-// ParseID returns the ID in text, which is never 0. what and list are for the error: what the
-// ID is of, like "a node", and the command that lists such IDs.
+// ParseID is syntax.ParseID for an argument or a flag.
 func ParseID(text, what, list string) (uint64, error) {
-	id, err := input.ParseCount(text)
-	if err != nil || id == 0 {
-		return 0, Usagef("%q is not %s ID; run `kiloraft %s` to see the IDs", text, what, list)
+	id, err := syntax.ParseID(text, what, list)
+	if err != nil {
+		return 0, Usagef("%v", err)
 	}
-	return uint64(id), nil
+	return id, nil
 }
 
 // AddLogLevelFlag adds --log-level to a command that runs until it is stopped.

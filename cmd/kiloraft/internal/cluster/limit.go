@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -16,6 +15,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/syntax"
 	"github.com/kiloraft/kiloraft/internal/input"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
@@ -183,14 +183,11 @@ func (f *boundFlag) String() string {
 }
 
 func (f *boundFlag) Set(text string) error {
-	if slices.Contains([]string{"none", "off", "unlimited"}, strings.ToLower(input.Clean(text))) {
-		text = "0"
-	}
-	n, err := f.parse(text)
+	n, err := syntax.ParseBound(text, f.parse)
 	if err != nil {
 		return cli.Usagef("%v", err)
 	}
-	f.value = new(uint64(n))
+	f.value = &n
 	return nil
 }
 

@@ -17,8 +17,8 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/syntax"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/input"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/placement/pins"
 	"github.com/kiloraft/kiloraft/shard"
@@ -84,12 +84,17 @@ func placementPinCommand(cc *cli.Context) *cobra.Command {
 	dryRun := cli.AddDryRunFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		prefix, err := parsePrefix()
-		if err != nil {
+		switch {
+		case err != nil:
 			return err
+		case len(*nodes) == 0 && *locality == "":
+			return cli.Usagef("--nodes or --locality is missing; see `kiloraft node list`")
+		case len(*nodes) > 0 && *locality != "":
+			return cli.Usagef("pass --nodes or --locality, not both")
 		}
-		pin, err := parsePin(prefix, *nodes, *locality, *leader)
+		pin, err := syntax.ParsePin(prefix, *nodes, *locality, *leader)
 		if err != nil {
-			return err
+			return cli.Usagef("%v", err)
 		}
 		pin.AcceptLowerTolerance = *accept
 		return cc.WaitOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
@@ -118,54 +123,9 @@ func addPinPrefixFlag(cmd *cobra.Command) func() (string, error) {
 	}
 }
 
-func parsePin(prefix string, nodes []string, locality, leader string) (pin *pins.Pin, err error) {
-	switch {
-	case len(nodes) == 0 && locality == "":
-		return nil, cli.Usagef("--nodes or --locality is missing; see `kiloraft node list`")
-	case len(nodes) > 0 && locality != "":
-		return nil, cli.Usagef("pass --nodes or --locality, not both")
-	}
-	pin = &pins.Pin{Prefix: prefix}
-	if pin.Leader, pin.LeaderLocality, err = parseLeader(leader); err != nil {
-		return nil, err
-	}
-	for _, text := range nodes {
-		id, err := cli.ParseID(text, "a node", "node list")
-		if err != nil {
-			return nil, err
-		}
-		pin.Nodes = append(pin.Nodes, shard.NodeID(id))
-	}
-	slices.Sort(pin.Nodes)
-	if pin.Locality, err = shard.ParseLocality(locality); err == nil {
-		err = pin.Check()
-	}
-	if err != nil {
-		return nil, cli.Usagef("%v", err)
-	}
-	return pin, nil
-}
-
-// parseLeader reads the value of --leader. Both "" and 0 stand for any node.
-func parseLeader(text string) (shard.NodeID, shard.Locality, error) {
-	if strings.Contains(text, "=") {
-		locality, err := shard.ParseLocality(text)
-		if err != nil {
-			return 0, "", cli.Usagef("--leader: %v", err)
-		}
-		return 0, locality, nil
-	}
-	id, err := input.ParseCount(cmp.Or(text, "0"))
-	if err != nil {
-		return 0, "", cli.Usagef("--leader %q is neither a node ID nor a locality such as zone=a; "+
-			"see `kiloraft node list`", text)
-	}
-	return shard.NodeID(id), "", nil
-}
-
-// checkPinVersion refuses a pin that an older node would store without some of its fields. Once a node runs at the
+// CheckPinVersion refuses a pin that an older node would store without some of its fields. Once a node runs at the
 // pin's version, no older one can answer.
-func checkPinVersion(ctx context.Context, c *connection.Conn, pin *pins.Pin) error {
+func CheckPinVersion(ctx context.Context, c *connection.Conn, pin *pins.Pin) error {
 	if pin.ClusterVersion() <= clusterversion.V15 {
 		return nil
 	}
@@ -181,13 +141,13 @@ func checkPinVersion(ctx context.Context, c *connection.Conn, pin *pins.Pin) err
 }
 
 func setPin(ctx context.Context, cc *cli.Context, c *connection.Conn, pin *pins.Pin, dryRun bool) error {
-	if err := checkPinVersion(ctx, c, pin); err != nil {
+	if err := CheckPinVersion(ctx, c, pin); err != nil {
 		return err
 	}
 	request := &kiloraftpb.SetPinRequest{Pin: pin.Proto(), DryRun: dryRun}
 	response, err := connection.CallAdmin(ctx, c, kiloraftpb.AdminClient.SetPin, request)
 	if err != nil {
-		return explainOldNode(err)
+		return ExplainOldNode(err)
 	}
 	if strings.HasSuffix(pin.Prefix, "*") {
 		cc.PrintMessage("kiloraft: warning: a prefix is not a pattern, so the pin applies only to keys with a literal *")
@@ -278,7 +238,7 @@ func awaitPin(ctx context.Context, cc *cli.Context, c *connection.Conn, pin *pin
 
 func listPins(ctx context.Context, c *connection.Conn) ([]*kiloraftpb.PinInfo, error) {
 	response, err := connection.CallCluster(ctx, c, kiloraftpb.ClusterClient.ListPins, &kiloraftpb.ListPinsRequest{})
-	return response.GetPins(), explainOldNode(err)
+	return response.GetPins(), ExplainOldNode(err)
 }
 
 func placementUnpinCommand(cc *cli.Context) *cobra.Command {
@@ -303,7 +263,7 @@ func placementUnpinCommand(cc *cli.Context) *cobra.Command {
 			request := &kiloraftpb.RemovePinRequest{Prefix: []byte(prefix), DryRun: *dryRun}
 			response, err := connection.CallAdmin(ctx, c, kiloraftpb.AdminClient.RemovePin, request)
 			if err != nil {
-				return explainOldNode(err)
+				return ExplainOldNode(err)
 			}
 			return printUnpin(cc, request, response)
 		})(cmd, args)

@@ -73,17 +73,3 @@ func TestANoteHasTheCommandThatPinsAChange(t *testing.T) {
 		}
 	}
 }
-
-func FuzzParsePin(f *testing.F) {
-	f.Add("6 4 5", "", "6")
-	f.Add("", "region=eu, zone=a", "")
-	f.Add("", "region=eu", "zone=a, rack=1")
-	f.Fuzz(func(t *testing.T, nodes, locality, leader string) {
-		if id, tiers, _ := parseLeader(leader); id != 0 && tiers != "" {
-			t.Fatalf("%q is both node %d and the locality %s", leader, id, tiers)
-		}
-		if pin, err := parsePin("a/", strings.Fields(nodes), locality, leader); err == nil && pin.Check() != nil {
-			t.Fatalf("%+v is accepted: %v", pin, pin.Check())
-		}
-	})
-}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"strconv"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -15,6 +14,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/syntax"
 	"github.com/kiloraft/kiloraft/internal/input"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
@@ -81,7 +81,7 @@ func settingsGetCommand(cc *cli.Context) *cobra.Command {
 				return err
 			}
 			for _, s := range response.GetSettings() {
-				if s.GetName() == settingName(args[0]) {
+				if s.GetName() == syntax.SettingName(args[0]) {
 					r := newSettingRecord(s)
 					return cc.PrintLine(r, "%v", r.Value)
 				}
@@ -149,12 +149,39 @@ func settingsSetCommand(cc *cli.Context) *cobra.Command {
 	}
 }
 
-func settingName(text string) string { return strings.ToLower(input.Clean(text)) }
+func settingsResetCommand(cc *cli.Context) *cobra.Command {
+	return &cobra.Command{
+		Use:        "reset NAME",
+		SuggestFor: []string{"unset"},
+		Short:      "Reset a cluster setting to its default",
+		Long: "Reset a cluster setting to its default, as if it had never been set. Members of `kiloraft etcd` choose " +
+			"some settings themselves, from their flags or from etcd's defaults. Such a setting returns to the value " +
+			"of the member that you connect to.",
+		Example: `  kiloraft settings reset kv.retention
+  kiloraft settings reset split.load -o json`,
+		Args: cli.ArgumentNames(1, "NAME"),
+		RunE: cc.RunOnCluster(func(ctx context.Context, c *connection.Conn, args []string) error {
+			request := &kiloraftpb.ResetSettingRequest{Name: syntax.SettingName(args[0])}
+			response, err := connection.CallAdmin(ctx, c, kiloraftpb.AdminClient.ResetSetting, request)
+			if invalid, ok := errors.AsType[*shard.InvalidError](err); ok {
+				return cli.Usagef("%v", invalid)
+			}
+			if err != nil {
+				return ExplainOldNode(err)
+			}
+			r, origin := newSettingRecord(response.GetSetting()), "its default"
+			if r.Set {
+				origin = "as the member of `kiloraft etcd` sets it"
+			}
+			return cc.PrintLine(r, "%s is now %v, %s; all nodes apply it within seconds", r.Name, r.Value, origin)
+		}),
+	}
+}
 
 // newSetSettingRequest returns a request with the value in its canonical form.
 // The node judges what this program does not know or allow: it may be newer.
 func newSetSettingRequest(name, text string) *kiloraftpb.SetSettingRequest {
-	q := &kiloraftpb.SetSettingRequest{Name: settingName(name), Value: input.Clean(text)}
+	q := &kiloraftpb.SetSettingRequest{Name: syntax.SettingName(name), Value: input.Clean(text)}
 	if s, err := catalog.FindSetting(q.Name); err == nil {
 		if v, err := s.ParseValue(text); err == nil {
 			q.Value = v.Canonical()

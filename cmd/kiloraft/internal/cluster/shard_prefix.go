@@ -31,8 +31,8 @@ func prefixText(prefix []byte) string {
 	return fmt.Sprintf("prefix \"%s\"", shard.FormatUserKey(prefix))
 }
 
-// explainOldNode replaces the error of a node that lacks a method.
-func explainOldNode(err error) error {
+// ExplainOldNode replaces the error of a node that lacks a method.
+func ExplainOldNode(err error) error {
 	if status.Code(err) == codes.Unimplemented {
 		return errors.New("the node's release is too old for this command; upgrade all nodes, then run " +
 			"`kiloraft upgrade finalize`")

@@ -88,7 +88,7 @@ func TestWrongUsage(t *testing.T) {
 		{"watch --key=", "it is empty"},
 		{"watch --from 0", "must be a number"},
 		{"watch --once", "pass --from"},
-		{"settings", "a subcommand is missing: list, get or set"},
+		{"settings", "a subcommand is missing: list, get, set or reset"},
 		{"settings list x", "one argument too many"},
 		{"settings set kv.retention", "VALUE is missing"},
 		{"debug", "a subcommand is missing: key"},
@@ -211,6 +211,7 @@ func TestHelp(t *testing.T) {
 		"backup", "backup run", "backup list", "backup verify", "backup stop", "restore", "demo", "version",
 		"cert status", "cert revoke",
 		"kv edit", "context", "context save", "context list", "context delete",
+		"settings reset", "config", "config export", "config apply",
 		"debug bundle", "limit", "limit set", "limit list", "limit remove",
 		"user", "user add", "user delete", "user list", "user show", "user passwd", "user grant-role", "user revoke-role",
 		"role", "role add", "role delete", "role list", "role show", "role grant-permission", "role revoke-permission", "role grant-privilege", "role revoke-privilege", "auth", "auth enable", "auth disable", "auth status"} {

@@ -50,6 +50,7 @@ var arguments = map[string]string{
 	"shard show": "2", "shard split": "--at k", "shard merge": "--at k", "shard unsplit": "--all",
 	"shard move": "2 --from 1 --to 2", "shard add-replica": "2 --to 1", "shard remove-replica": "2 --from 1",
 	"shard transfer-leader": "2 --to 1", "settings get": "log.level", "settings set": "log.level info",
+	"settings reset": "log.level", "config apply": "cluster.yaml",
 	"limit set": "k --keys 1", "limit remove": "k",
 	"placement pin": "--prefix k --nodes 1", "placement unpin": "--prefix k",
 	"user add": "u:password", "user passwd": "u --new-user-password x", "user delete": "u", "user show": "u",
@@ -137,6 +138,7 @@ func TestEveryCommandHonoursAContextOrSaysThatItCannot(t *testing.T) {
 	contexts, err := savedcontext.Find(func(name string) string { return env[name] })
 	saved := savedcontext.Context{Name: "staging", Cluster: fakeClusterID(savedID), Endpoints: []string{staging}}
 	if err := errors.Join(err, contexts.Save(saved), os.WriteFile("script", []byte("then\nput k v\n"), 0o600),
+		os.WriteFile("cluster.yaml", []byte("{}"), 0o600),
 		os.WriteFile("keys.json", []byte(`{"key":"k","value":"v"}`), 0o600)); err != nil {
 		t.Fatal(err)
 	}
@@ -204,6 +206,7 @@ func TestEveryCommandRefusesAnOldNodeAtOnce(t *testing.T) {
 	dir := t.TempDir()
 	t.Chdir(dir)
 	if err := errors.Join(os.WriteFile("script", []byte("then\nput k v\n"), 0o600),
+		os.WriteFile("cluster.yaml", []byte("{}"), 0o600),
 		os.WriteFile("keys.json", []byte(`{"key":"k","value":"v"}`), 0o600)); err != nil {
 		t.Fatal(err)
 	}

@@ -19,6 +19,7 @@ import (
 var readOnly = []string{"version", "help", "status", "doctor", "top", "usage", "watch", "txn", "etcd",
 	"kv get", "kv scan", "kv ls", "kv history", "lease list", "lease show", "node list", "node show",
 	"shard list", "shard show", "ops list", "ops show", "placement pins", "placement explain",
+	"config export",
 	"settings list", "settings get", "limit list", "upgrade status", "user list", "user show", "role list", "role show",
 	"auth status", "backup list", "backup verify", "standby status", "standby verify", "context list",
 	"cert status",

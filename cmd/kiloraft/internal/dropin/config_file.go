@@ -12,6 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/syntax"
 	"github.com/kiloraft/kiloraft/internal/input"
 )
 
@@ -85,7 +86,7 @@ func (f *fileReader) readMapping(section string, mapping *yaml.Node) error {
 		return fmt.Errorf("line %d: expected keys with values, like `name: a`", mapping.Line)
 	}
 	for i := 0; i+1 < len(mapping.Content); i += 2 {
-		key, value := strings.ToLower(mapping.Content[i].Value), cli.Unaliased(mapping.Content[i+1])
+		key, value := strings.ToLower(mapping.Content[i].Value), syntax.Unaliased(mapping.Content[i+1])
 		var err error
 		f.keys++
 		switch {
@@ -111,7 +112,7 @@ func (f *fileReader) merge(section string, value *yaml.Node) error {
 		return f.readMapping(section, value)
 	}
 	for _, mapping := range slices.Backward(value.Content) {
-		if err := f.readMapping(section, cli.Unaliased(mapping)); err != nil {
+		if err := f.readMapping(section, syntax.Unaliased(mapping)); err != nil {
 			return err
 		}
 	}

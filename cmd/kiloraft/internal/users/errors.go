@@ -17,6 +17,11 @@ func is(err, etcdError error) bool {
 	return err != nil && err.Error() == rpctypes.ErrorDesc(etcdError)
 }
 
+// Explain is explain for a call of another command. user and role are those that the call names, or empty.
+func Explain(cc *cli.Context, user, role string, err error) error {
+	return explain(cc, subject{user, role}, err)
+}
+
 // explain replaces etcd's errors, which name nothing, by ones that say what to do.
 func explain(cc *cli.Context, s subject, err error) error {
 	switch {

@@ -7,10 +7,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/syntax"
 )
-
-// passwordBytesMax is what bcrypt takes.
-const passwordBytesMax = 72
 
 const newPasswordHelp = "On a terminal, the command prompts for the password twice without echoing it. In a " +
 	"script, supply the password on standard input or in a file. Passwords are limited to 72 bytes. The --password " +
@@ -53,8 +51,8 @@ func (p *newPassword) read(cc *cli.Context, cmd *cobra.Command, user string) (pa
 			err = cli.Usagef("standard input: %v; the new password comes from there or from --new-user-password-file, not from --password", err)
 		}
 	}
-	if len(password) > passwordBytesMax {
-		return "", cli.Usagef("the password has %d bytes, the limit is %d", len(password), passwordBytesMax)
+	if len(password) > syntax.PasswordBytesMax {
+		return "", cli.Usagef("the password has %d bytes, the limit is %d", len(password), syntax.PasswordBytesMax)
 	}
 	return password, err
 }

@@ -12,21 +12,22 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/syntax"
 )
 
 // roleRecord is a role as JSON.
 type roleRecord struct {
-	Role        string             `json:"role"`
-	Permissions []permissionRecord `json:"permissions"`
-	Privileges  []string           `json:"privileges"` // see addPrivileges
+	Role        string              `json:"role"`
+	Permissions []syntax.Permission `json:"permissions"`
+	Privileges  []string            `json:"privileges"` // see addPrivileges
 }
 
 func readRole(ctx context.Context, c *connection.Conn, name string) (roleRecord, error) {
 	r, err := connection.ReadAuth(ctx, c, etcdpb.AuthClient.RoleGet, &etcdpb.AuthRoleGetRequest{Role: name})
 	if name == auth.Root && (err == nil || is(err, rpctypes.ErrGRPCRoleNotFound)) { // it has all keys, even if nobody has added it
-		return roleRecord{Role: name, Permissions: []permissionRecord{newPermissionRecord(rootPermission)}}, nil
+		return roleRecord{Role: name, Permissions: []syntax.Permission{syntax.PermissionOf(rootPermission)}}, nil
 	}
-	return roleRecord{Role: name, Permissions: output.ConvertAll(r.GetPerm(), newPermissionRecord)}, err
+	return roleRecord{Role: name, Permissions: output.ConvertAll(r.GetPerm(), syntax.PermissionOf)}, err
 }
 
 func writeRoleTable(w io.Writer, roles []roleRecord) error {
@@ -36,7 +37,7 @@ func writeRoleTable(w io.Writer, roles []roleRecord) error {
 			rows = append(rows, []string{visible(r.Role), "none"})
 		}
 		for _, p := range r.Permissions {
-			rows = append(rows, []string{visible(r.Role), p.Access, p.text()})
+			rows = append(rows, []string{visible(r.Role), p.Access, p.Text()})
 		}
 		for _, privilege := range r.Privileges {
 			rows = append(rows, []string{visible(r.Role), privilege, "(a privilege for the cluster)"})

@@ -1,7 +1,6 @@
 package users
 
 import (
-	"bytes"
 	"context"
 	"strings"
 
@@ -10,63 +9,17 @@ import (
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
-	"github.com/kiloraft/kiloraft/internal/input"
-	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/syntax"
 )
 
-// zeroByte is the first of all keys. As the end of a permission it means that there is no end.
-var zeroByte = []byte{0}
-
-var rootPermission = &authpb.Permission{PermType: authpb.Permission_READWRITE, Key: zeroByte, RangeEnd: zeroByte}
-
-// permissionRecord is a permission as JSON. Its keys are written as commands take them.
-type permissionRecord struct {
-	Access string `json:"access,omitempty"` // "read", "write" or "readwrite"; a revocation has none
-	Kind   string `json:"kind"`             // "key", "prefix", "range", "from-key" or "all"
-	Key    string `json:"key"`
-	End    string `json:"end,omitempty"` // of a range; it is not part of it
-}
-
-func newPermissionRecord(p *authpb.Permission) permissionRecord {
-	r := permissionRecord{Access: strings.ToLower(p.PermType.String()), Key: shard.FormatUserKey(p.Key)}
-	switch endless := bytes.Equal(p.RangeEnd, zeroByte); {
-	case len(p.RangeEnd) == 0:
-		r.Kind = "key"
-	case endless && bytes.Compare(p.Key, zeroByte) <= 0:
-		r.Kind, r.Key = "all", ""
-	case endless:
-		r.Kind = "from-key"
-	case bytes.Equal(p.RangeEnd, client.PrefixEnd(p.Key)):
-		r.Kind = "prefix"
-	default:
-		r.Kind, r.End = "range", shard.FormatUserKey(p.RangeEnd)
-	}
-	return r
-}
-
-// text returns the keys in words.
-func (r permissionRecord) text() string {
-	key := `"` + r.Key + `"`
-	switch r.Kind {
-	case "key":
-		return "the key " + key
-	case "prefix":
-		return "the keys with the prefix " + key
-	case "from-key":
-		return "the keys from " + key + " on"
-	case "range":
-		return "the keys from " + key + ` up to, but not including, "` + r.End + `"`
-	}
-	return "all keys"
-}
+var rootPermission = &authpb.Permission{PermType: authpb.Permission_READWRITE, Key: []byte{0}, RangeEnd: []byte{0}}
 
 // permissionChange is the output of a grant or a revocation.
 type permissionChange struct {
 	subject
-	permissionRecord
+	syntax.Permission
 }
 
 const keysHelp = "A permission covers a single KEY, the range from KEY (inclusive) to END (exclusive), all keys " +
@@ -82,48 +35,27 @@ func (f *keysFlags) addTo(cmd *cobra.Command) {
 }
 
 // parse returns the keys of the arguments KEY [END], in etcd's notation.
-func (f *keysFlags) parse(args []string) (p *authpb.Permission, err error) {
-	p = &authpb.Permission{}
-	if p.Key, err = cli.ParseKey(args[0]); err != nil {
-		return nil, err
-	}
-	hasEnd := len(args) > 1
+func (f *keysFlags) parse(args []string) (*authpb.Permission, error) {
+	keys, hasEnd := syntax.Permission{Kind: syntax.OneKey, Key: args[0]}, len(args) > 1
 	switch {
 	case f.prefix && f.fromKey || hasEnd && (f.prefix || f.fromKey):
 		return nil, cli.Usagef("pass END, --prefix or --from-key, but only one of them")
 	case hasEnd && args[1] == "":
 		return nil, cli.Usagef("END is empty; is a variable not set? For all keys from KEY on, pass --from-key")
 	case hasEnd:
-		if p.RangeEnd, err = cli.ParseKey(args[1]); err != nil {
-			return nil, err
-		}
-	case f.prefix && len(client.PrefixEnd(p.Key)) > 0:
-		p.RangeEnd = client.PrefixEnd(p.Key)
-	case f.prefix || f.fromKey:
-		p.RangeEnd = zeroByte
-	case len(p.Key) == 0:
+		keys.Kind, keys.End = syntax.Range, args[1]
+	case f.prefix:
+		keys.Kind = syntax.Prefix
+	case f.fromKey:
+		keys.Kind = syntax.FromKey
+	case keys.Key == "":
 		return nil, cli.Usagef("KEY is empty; is a variable not set? For all keys, pass --prefix ''")
 	}
-	if len(p.Key) == 0 {
-		p.Key = zeroByte
-	}
-	if hasEnd && !bytes.Equal(p.RangeEnd, zeroByte) && bytes.Compare(p.Key, p.RangeEnd) >= 0 {
-		return nil, cli.Usagef("the range is empty: END must be after KEY")
+	p, err := keys.Keys()
+	if err != nil {
+		return nil, cli.Usagef("%v", err)
 	}
 	return p, nil
-}
-
-// parseAccess also takes read-write, read_write, rw and the like.
-func parseAccess(text string) (authpb.Permission_Type, error) {
-	switch strings.NewReplacer("-", "", "_", "", ",", "", "+", "", "/", "").Replace(strings.ToLower(input.Clean(text))) {
-	case "read", "readonly", "r", "ro":
-		return authpb.Permission_READ, nil
-	case "write", "writeonly", "w":
-		return authpb.Permission_WRITE, nil
-	case "readwrite", "rw":
-		return authpb.Permission_READWRITE, nil
-	}
-	return 0, cli.Usagef("ACCESS: it is %q and must be read, write or readwrite", text)
 }
 
 func roleGrantPermissionCommand(cc *cli.Context) *cobra.Command {
@@ -146,15 +78,15 @@ func roleGrantPermissionCommand(cc *cli.Context) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if p.PermType, err = parseAccess(args[1]); err != nil {
-				return err
+			if p.PermType, err = syntax.ParseAccess(args[1]); err != nil {
+				return cli.Usagef("ACCESS: %v", err)
 			}
 			return run(cmd.Context(), cc, subject{Role: role}, func(ctx context.Context, c *connection.Conn, s subject) error {
 				if err := connection.ChangeAuth(ctx, c, etcdpb.AuthClient.RoleGrantPermission, &etcdpb.AuthRoleGrantPermissionRequest{Name: role, Perm: p}); err != nil {
 					return err
 				}
-				r := newPermissionRecord(p)
-				return cc.PrintLine(permissionChange{s, r}, "role %q may %s %s", role, strings.Replace(r.Access, "readwrite", "read and write", 1), r.text())
+				r := syntax.PermissionOf(p)
+				return cc.PrintLine(permissionChange{s, r}, "role %q may %s %s", role, strings.Replace(r.Access, "readwrite", "read and write", 1), r.Text())
 			})
 		},
 	}
@@ -182,17 +114,17 @@ func roleRevokePermissionCommand(cc *cli.Context) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			r := newPermissionRecord(p)
+			r := syntax.PermissionOf(p)
 			r.Access = ""
 			return run(cmd.Context(), cc, subject{Role: role}, func(ctx context.Context, c *connection.Conn, s subject) error {
 				q := &etcdpb.AuthRoleRevokePermissionRequest{Role: role, Key: p.Key, RangeEnd: p.RangeEnd}
 				switch err := connection.ChangeAuth(ctx, c, etcdpb.AuthClient.RoleRevokePermission, q); {
 				case is(err, rpctypes.ErrGRPCPermissionNotGranted):
-					return cli.NotFoundf("role %q has no permission for exactly %s; `kiloraft role show` shows those that it has", role, r.text())
+					return cli.NotFoundf("role %q has no permission for exactly %s; `kiloraft role show` shows those that it has", role, r.Text())
 				case err != nil:
 					return err
 				}
-				return cc.PrintLine(permissionChange{s, r}, "took the permission for %s from role %q", r.text(), role)
+				return cc.PrintLine(permissionChange{s, r}, "took the permission for %s from role %q", r.Text(), role)
 			})
 		},
 	}

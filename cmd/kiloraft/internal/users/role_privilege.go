@@ -3,7 +3,6 @@ package users
 import (
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
@@ -14,7 +13,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
-	"github.com/kiloraft/kiloraft/internal/input"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/syntax"
 )
 
 // privilegeChange is the output of a grant or a revocation.
@@ -82,10 +81,11 @@ func withPrivilege(
 		if err != nil {
 			return err
 		}
-		privilege := strings.ToLower(input.Clean(args[1]))
-		if _, err := auth.ParsePrivilege(privilege); err != nil {
+		parsed, err := syntax.ParsePrivilege(args[1])
+		if err != nil {
 			return cli.Usagef("PRIVILEGE %v", err)
 		}
+		privilege := parsed.Names()[0]
 		return run(cmd.Context(), cc, subject{Role: role}, func(ctx context.Context, c *connection.Conn, s subject) error {
 			response, err := connection.CallAdmin(ctx, c, method, &pb.PrivilegeRequest{Role: role, Privilege: privilege})
 			if status.Code(err) == codes.Unimplemented {
