@@ -80,3 +80,15 @@ func FuzzCheckToken(f *testing.F) {
 		}
 	})
 }
+
+func FuzzParsePrivilege(f *testing.F) {
+	for _, name := range append(AllPrivileges.Names(), "", "root") {
+		f.Add(name)
+	}
+	f.Fuzz(func(t *testing.T, name string) {
+		privilege, err := ParsePrivilege(name)
+		if names := privilege.Names(); err == nil && (len(names) != 1 || names[0] != name) {
+			t.Errorf("%q is %v", name, names)
+		}
+	})
+}
