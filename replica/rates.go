@@ -16,11 +16,16 @@ import (
 // (Store.oldestFor). It is for backups and standbys, and is called before the first Execute.
 func (st *Stream) ExemptFromRates() { st.exempt = true }
 
+// isExempt leaves out the writes of a user who has only the privilege to back up.
+func (st *Stream) isExempt(c *shard.Command) bool {
+	return st.exempt && (!c.MayWrite() || st.caller == nil || st.caller.IsOperator())
+}
+
 // chargeRates admits a command to a shard with the given span, or returns its refusal. The reply that it returns also charges the
 // response. Watches are free, and so is the end of a reservation, for which others wait. st may be nil.
 func (s *Store) chargeRates(st *Stream, span shard.Span, encoded []byte, c *shard.Command,
 	reply func(shard.Response)) (func(shard.Response), error) {
-	if st == nil || st.trusted || st.exempt || c.Kind == shard.KindWatch || (c.Kind == shard.KindReserve && c.Cancel) {
+	if st == nil || st.trusted || st.isExempt(c) || c.Kind == shard.KindWatch || (c.Kind == shard.KindReserve && c.Cancel) {
 		return reply, nil
 	}
 	charge, ok := s.cfg.Rates.Begin(st.user)

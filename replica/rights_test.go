@@ -213,6 +213,13 @@ func TestAppendNeedsTheRightToWriteAllItsStamps(t *testing.T) {
 	}
 }
 
+func TestOnlyTheReadsOfAUsersBackupAreExemptFromRates(t *testing.T) {
+	st := &Stream{caller: &testCaller{}, exempt: true}
+	if !st.isExempt(&shard.Command{Kind: shard.KindScan}) || st.isExempt(&shard.Command{Kind: shard.KindPut}) {
+		t.Error("a scan is charged, or a put is not")
+	}
+}
+
 func TestRightsAtBothEdges(t *testing.T) {
 	h := newTestStore(t)
 	all := func(key, rangeEnd string) auth.Permission { return permission(auth.ReadWrite, key, rangeEnd) }

@@ -280,7 +280,7 @@ func TestOperateLeadsNoFurther(t *testing.T) {
 	ctx, admin := n.as("operate"), pb.NewAdminClient(n.conn)
 	for _, s := range succeed(pb.NewClusterClient(n.conn).ListSettings(ctx, &pb.ListSettingsRequest{})).Settings {
 		q := &pb.SetSettingRequest{Name: s.Name, Value: s.Value}
-		forRoot := s.Name == catalog.LogLevel || strings.HasPrefix(s.Name, "auth.")
+		forRoot := s.Name == catalog.LogLevel || s.Name == catalog.KVTrustClocks || strings.HasPrefix(s.Name, "auth.")
 		if _, err := admin.SetSetting(ctx, q); isDenied(err) != forRoot || (!forRoot && err != nil) {
 			t.Errorf("setting %s: %v", s.Name, err)
 		} else if forRoot {
@@ -297,6 +297,12 @@ func TestOperateLeadsNoFurther(t *testing.T) {
 		_, plan := pb.NewDiagnosisClient(n.conn).PlanSplit(ctx, &pb.PlanSplitRequest{Prefix: []byte(prefix), Parts: 2})
 		if isDenied(heat) != denied || isDenied(plan) != denied || (!denied && (heat != nil || plan != nil)) {
 			t.Errorf("the prefix %s: %v; %v", prefix, heat, plan)
+		}
+	}
+	for _, q := range []*pb.ListShardsRequest{{Key: []byte("secret/")}, {Prefix: []byte("secret/")}} {
+		succeed(pb.NewClusterClient(n.conn).ListShards(ctx, q))
+		if _, err := pb.NewClusterClient(n.conn).ListShards(n.as("monitor"), q); !isDenied(err) {
+			t.Errorf("monitor searches for %v: %v", q, err)
 		}
 	}
 	if _, err := standbypb.NewStandbyClient(n.conn).Get(ctx, &standbypb.GetRequest{Settle: true}); !isDenied(err) {

@@ -63,7 +63,7 @@ func (r *replacement) compareUsers(ctx context.Context) (int, error) {
 		r.Warn("warning: " + text)
 	}
 	r.result.AuthEnabled = wanted.Enabled
-	return len(bulkload.PolicyChanges(r.options.Auth, present, wanted)), nil
+	return len(r.Target.PolicyChanges(r.options.Auth, present, wanted)), nil
 }
 
 // replaceUsers compares anew after a failure, which may be that of a change whose first answer was lost.
@@ -75,7 +75,7 @@ func (r *replacement) replaceUsers(ctx context.Context) error {
 			return err
 		}
 		wanted, _ := r.wantedPolicy(present)
-		for _, change := range bulkload.PolicyChanges(r.options.Auth, present, wanted) {
+		for _, change := range r.Target.PolicyChanges(r.options.Auth, present, wanted) {
 			if err := change(ctx); err != nil {
 				return fmt.Errorf("write users and roles: %w", err)
 			}

@@ -53,7 +53,7 @@ func (t Target) ReadPolicy(ctx context.Context) (*auth.Policy, error) {
 	return auth.DecodeExport(exported.Policy)
 }
 
-// Change is one call of the Auth service.
+// Change is one call of the Auth service, or one about a privilege.
 type Change func(context.Context) error
 
 func changeOf[Q, R any](method func(context.Context, *Q, ...grpc.CallOption) (*R, error), request *Q) Change {
@@ -64,8 +64,14 @@ func changeOf[Q, R any](method func(context.Context, *Q, ...grpc.CallOption) (*R
 }
 
 // PolicyChanges returns the calls that lead from one policy to another, which includes the state of authentication.
-// What both allow is allowed throughout.
-func PolicyChanges(a etcdpb.AuthClient, present, wanted *auth.Policy) (changes []Change) {
+// What both allow is allowed throughout. A role loses privileges before it gets users, and gains them after it has lost
+// users.
+func (t Target) PolicyChanges(a etcdpb.AuthClient, present, wanted *auth.Policy) (changes []Change) {
+	for _, role := range wanted.Roles {
+		for _, name := range (present.Privileges(role.Name) &^ wanted.Privileges(role.Name)).Names() {
+			changes = append(changes, changeOf(t.Admin.RevokePrivilege, &pb.PrivilegeRequest{Role: role.Name, Privilege: name}))
+		}
+	}
 	if present.Enabled && !wanted.Enabled { // or else root could not be deleted
 		changes = append(changes, changeOf(a.AuthDisable, &etcdpb.AuthDisableRequest{}))
 	}
@@ -83,6 +89,11 @@ func PolicyChanges(a etcdpb.AuthClient, present, wanted *auth.Policy) (changes [
 	for _, role := range present.Roles {
 		if wanted.Role(role.Name) == nil && role.Name != auth.Root { // users have that one also without an entry
 			changes = append(changes, changeOf(a.RoleDelete, &etcdpb.AuthRoleDeleteRequest{Role: role.Name}))
+		}
+	}
+	for _, role := range wanted.Roles {
+		for _, name := range (wanted.Privileges(role.Name) &^ present.Privileges(role.Name)).Names() {
+			changes = append(changes, changeOf(t.Admin.GrantPrivilege, &pb.PrivilegeRequest{Role: role.Name, Privilege: name}))
 		}
 	}
 	if wanted.Enabled && !present.Enabled {

@@ -181,7 +181,7 @@ func (m *importer) changeUsers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	changes := bulkload.PolicyChanges(m.Auth, has, &m.users.wanted.Policy)
+	changes := m.Target.PolicyChanges(m.Auth, has, &m.users.wanted.Policy)
 	for i, change := range changes {
 		m.Progress(Progress{Phase: WritingUsers, Done: int64(i), Total: int64(len(changes))})
 		if err := change(ctx); err != nil {

@@ -131,7 +131,7 @@ var settings = []Setting{
 		Doc: "maximum number of old versions that garbage collection removes per second on each node; 0 pauses removal"},
 	{Name: KVRetention, Kind: SettingDuration, Default: int64(10 * time.Minute), Min: int64(time.Second), Max: int64(30 * day),
 		Doc: "how long overwritten and deleted values can still be read"},
-	{Name: KVTrustClocks, Kind: SettingText, text: &trustText,
+	{Name: KVTrustClocks, RootOnly: true, Kind: SettingText, text: &trustText,
 		Doc: "which results may rely on clocks to save a round trip: none (never), or reads, watches and the " +
 			"revisions of writes (always)"},
 	{Name: LogLevel, RootOnly: true, Kind: SettingText, text: &logLevelText,

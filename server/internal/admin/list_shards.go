@@ -9,7 +9,10 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kiloraft/kiloraft/access/auth"
+	"github.com/kiloraft/kiloraft/access/limits"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -28,6 +31,9 @@ func (s *Service) ListShards(ctx context.Context, q *pb.ListShardsRequest) (*pb.
 	if _, known := shardWeights[q.Order]; !known {
 		return nil, invalidf("order", "must be key, bytes, reads or writes")
 	}
+	if err := checkShardSearch(ctx, q); err != nil {
+		return nil, err
+	}
 	query := allWithKeys
 	if q.Id != 0 {
 		query.Shards, query.LeadingOnly = []shard.ID{shard.ID(q.Id)}, false
@@ -41,6 +47,23 @@ func (s *Service) ListShards(ctx context.Context, q *pb.ListShardsRequest) (*pb.
 		return nil, err
 	}
 	return v.listShards(q), nil
+}
+
+// checkShardSearch keeps a user with only the privilege monitor from finding the hidden boundaries by bisection.
+func checkShardSearch(ctx context.Context, q *pb.ListShardsRequest) error {
+	const what, advice = "a search for the shards of a key or a prefix", "search by ID, or list all shards"
+	if authn.FromContext(ctx).Rights().HasPrivilege(auth.Operate) {
+		return nil
+	}
+	if key := shard.UserKey(q.Key); len(q.Key) > 0 {
+		if err := requireReadable(ctx, shard.Span{Start: key, End: append(slices.Clip(key), 0)}, what, advice); err != nil {
+			return err
+		}
+	}
+	if len(q.Prefix) > 0 {
+		return requireReadable(ctx, limits.Target{Prefix: string(q.Prefix)}.Span(), what, advice)
+	}
+	return nil
 }
 
 func (v *clusterView) listShards(q *pb.ListShardsRequest) *pb.ListShardsResponse {
