@@ -51,6 +51,8 @@ func scrutinyOf(caller *authn.Caller, what string, r rpc.Rule) authn.Scrutiny {
 		return authn.AsHeard
 	case r.Has(rpc.WhileFounding), caller.IsMember() && what == etcdpb.Maintenance_Snapshot_FullMethodName:
 		return authn.IfPossible
+	case what == pb.Admin_TransferLeader_FullMethodName, what == etcdpb.Maintenance_Defragment_FullMethodName:
+		return authn.AsHeard // they may help a meta shard without a quorum
 	case r.Has(rpc.Admins) && !r.Has(rpc.Routine|rpc.WithoutCluster) && changesCluster(what):
 		return authn.AfterRead
 	}

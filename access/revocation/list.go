@@ -18,7 +18,7 @@ var ErrFull = fmt.Errorf("the list of revoked certificates is limited to %d entr
 // Entry concerns one certificate if it has a Serial. Otherwise it covers those with its Name that were issued up to its
 // time.
 type Entry struct {
-	Name      string // with a Serial it is only displayed, and may be ""
+	Name      string // with a Serial it may be "", unless the entry is Exempt
 	Serial    string
 	Issuer    string // with a Serial; "": any
 	UnixNanos int64  // when the entry was made
@@ -86,7 +86,7 @@ func (l List) Includes(c Certificate) bool {
 		return true
 	}
 	name, found := l.find(Entry{Name: c.Name})
-	isExempt := hasOwn && own.UnixNanos > name.UnixNanos
+	isExempt := hasOwn && own.Name == c.Name && own.UnixNanos > name.UnixNanos
 	return found && !isExempt && c.Issued.UnixNano() <= name.UnixNanos
 }
 
@@ -145,6 +145,15 @@ func (l List) Merge(other List) (List, error) {
 		return l, ErrFull
 	}
 	return merged, nil
+}
+
+// NotAfter returns the list without a time that is later than unixNanos.
+func (l List) NotAfter(unixNanos int64) List {
+	l = slices.Clone(l)
+	for i := range l {
+		l[i].UnixNanos = min(l[i].UnixNanos, unixNanos)
+	}
+	return l
 }
 
 func (l List) with(e Entry) (List, error) {

@@ -66,6 +66,15 @@ func TestNameCoversTheCertificatesIssuedSoFar(t *testing.T) {
 	}
 }
 
+func TestNobodyIsExemptInAdvance(t *testing.T) {
+	bob, later := issue("bob", 1, -time.Hour), issue("bob", 2, 2*time.Hour)
+	for _, name := range []string{"", "eve", "bob"} {
+		planted := List{{Name: name, Serial: "1", Issuer: Of(bob).Issuer, Exempt: true, UnixNanos: 1 << 62}}
+		l := must(planted.NotAfter(at(time.Hour)).Revoke(Entry{Name: "bob", UnixNanos: at(0)}))
+		expectCovered(t, l, "x-", bob, later)
+	}
+}
+
 func TestSerialNumbers(t *testing.T) {
 	stolen, sibling, ofOtherCA := issue("bob", 0xa1, 0), issue("bob", 0xa2, 0), issue("eve", 0xa1, 0)
 	ofOtherCA.Issuer.CommonName = "other"

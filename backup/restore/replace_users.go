@@ -85,10 +85,10 @@ func (r *replacement) replaceUsers(ctx context.Context) error {
 }
 
 // addRevocations gives another cluster the backup's revoked certificates. The list of the backup's own cluster is
-// newer than the backup.
+// newer than the backup, unless that cluster has gone back to older disks.
 func (r *replacement) addRevocations(ctx context.Context) error {
 	list := r.plan.Policy.Revocations
-	if len(list) == 0 || r.Target.Client.Cluster() == r.Repository.ClusterID() {
+	if len(list) == 0 || (r.Target.Client.Cluster() == r.Repository.ClusterID() && r.advance == 0) {
 		return nil
 	}
 	request := &pb.RevokeCertificateRequest{List: revocation.AppendList(nil, list)}

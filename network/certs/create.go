@@ -35,7 +35,8 @@ const (
 	// that time before they are made. It must stay below revocation.BackdatingMax.
 	clockSkewMax = time.Hour
 
-	nameBytesMax = 64 // of a common name
+	// NameBytesMax bounds a common name.
+	NameBytesMax = 64
 	hostsMax     = 100
 )
 
@@ -110,8 +111,8 @@ func CreateNode(r Request, hosts []string) (Created, error) {
 
 // CreateClient makes the certificate of a client: client.NAME.crt and client.NAME.key.
 func CreateClient(r Request, name string, admin bool) (Created, error) {
-	if !clientNames.MatchString(name) || len(name) > nameBytesMax {
-		return Created{}, &shard.InvalidError{Field: "NAME", Reason: fmt.Sprintf("cannot be %+q: it is 1 to %d letters, digits, '-', '_' and '.', and begins with a letter or digit", name, nameBytesMax)}
+	if !clientNames.MatchString(name) || len(name) > NameBytesMax {
+		return Created{}, &shard.InvalidError{Field: "NAME", Reason: fmt.Sprintf("cannot be %+q: it is 1 to %d letters, digits, '-', '_' and '.', and begins with a letter or digit", name, NameBytesMax)}
 	}
 	if err := r.check(ClientValidity); err != nil {
 		return Created{}, err
@@ -166,8 +167,8 @@ type authority struct {
 
 // template returns what all certificates have in common.
 func (r *Request) template(commonName string, until time.Time) *x509.Certificate {
-	if len(commonName) > nameBytesMax {
-		commonName = commonName[:nameBytesMax] // only operators read it
+	if len(commonName) > NameBytesMax {
+		commonName = commonName[:NameBytesMax]
 	}
 	// Without a serial number x509 chooses one of 20 random bytes.
 	return &x509.Certificate{Subject: pkix.Name{CommonName: commonName}, NotBefore: r.Now.Add(-clockSkewMax), NotAfter: until}

@@ -64,8 +64,8 @@ func IdentityOf(c *x509.Certificate) Identity {
 
 func (id Identity) String() string {
 	name := id.Name
-	if len(name) > nameBytesMax {
-		name = name[:nameBytesMax] + "…"
+	if len(name) > NameBytesMax {
+		name = name[:NameBytesMax] + "…"
 	}
 	if id.Role == NoRole {
 		return fmt.Sprintf("%+q (no role)", name)

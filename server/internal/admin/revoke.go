@@ -19,6 +19,10 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
+// importedSkewMax is how far the times of a list from elsewhere may be ahead. An entry of a name with a later time
+// would cover certificates that have yet to be issued.
+const importedSkewMax = 24 * time.Hour
+
 // listEdit returns the successor of a list of revoked certificates. It may run more than once.
 type listEdit func(revocation.List) (revocation.List, error)
 
@@ -96,7 +100,7 @@ func editOf(q *pb.RevokeCertificateRequest, nodes []*pb.NodeCertificates) (listE
 		if err != nil {
 			return nil, invalidf("list", "is malformed: %v", err)
 		}
-		return merging(added), nil
+		return merging(added.NotAfter(now + int64(importedSkewMax))), nil
 	case len(q.Certificate) > 0:
 		leaf, err := x509.ParseCertificate(q.Certificate)
 		if err != nil {

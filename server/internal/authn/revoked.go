@@ -53,8 +53,8 @@ const (
 	IfPossible
 	// AsHeard needs every change that the node has heard of, until the call ends.
 	AsHeard
-	// AfterRead is AsHeard, and first tries to read the list. It is for changes to the cluster, which no leader
-	// checks again.
+	// AfterRead is AsHeard, and first reads the list. It is for changes to the cluster, which no leader checks again.
+	// A call that began without the read would wait for the meta shard, and commit when the node reaches it again.
 	AfterRead
 )
 
@@ -96,12 +96,14 @@ func (c *Caller) CheckCertificate(ctx context.Context, s Scrutiny) error {
 	if followed == nil || s == AsStored {
 		return nil
 	}
-	if s == AfterRead {
-		limited, cancel := context.WithTimeout(ctx, confirmWait)
-		defer cancel()
-		_, _ = await.Result(limited, followed.Read) // without a quorum the call's own error says more
-	}
 	limit := c.authenticator.ElectionTimeout.Extend(holdMax)
+	if s == AfterRead {
+		limited, cancel := context.WithTimeout(ctx, limit)
+		defer cancel()
+		if _, err := await.Result(limited, followed.Read); err != nil && ctx.Err() == nil {
+			return errListUnread
+		}
+	}
 	if s == IfPossible {
 		limit = confirmWait
 	}

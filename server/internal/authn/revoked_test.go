@@ -104,7 +104,7 @@ func TestNodeTriesToReadTheListAfterItsStartAndBeforeAChange(t *testing.T) {
 				t.Errorf("without a quorum: %v after %v", err, time.Since(began))
 			}
 		}
-		if err := <-alone.begin("ops", AfterRead); err != nil {
+		if err := <-alone.begin("ops", AfterRead); err != errListUnread {
 			t.Errorf("a change without a quorum: %v", err)
 		}
 	})

@@ -60,6 +60,10 @@ func certRevokeCommand(cc *cli.Context) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		if len(request.Name) > certs.NameBytesMax && response.Connections == 0 && !r.Undo {
+			cc.PrintMessage("kiloraft: warning: `kiloraft cert` cuts names to %d bytes; if it has issued the certificate, "+
+				"pass --name %+q", certs.NameBytesMax, request.Name[:certs.NameBytesMax])
+		}
 		r.Changed, r.Connections = response.Changed, response.Connections
 		if r.PendingNodes = append([]uint64{}, response.PendingNodes...); len(r.PendingNodes) > 0 {
 			cc.PrintMessage("kiloraft: warning: %s did not confirm the change; a node that is unreachable applies it "+
