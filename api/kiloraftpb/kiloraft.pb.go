@@ -6778,6 +6778,7 @@ type SetLimitRequest struct {
 	Bytes         *uint64                `protobuf:"varint,4,opt,name=bytes,proto3,oneof" json:"bytes,omitempty"`
 	Rate          *uint64                `protobuf:"varint,5,opt,name=rate,proto3,oneof" json:"rate,omitempty"`
 	DryRun        bool                   `protobuf:"varint,6,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	HasBorders    bool                   `protobuf:"varint,7,opt,name=has_borders,json=hasBorders,proto3" json:"has_borders,omitempty"` // the caller has made the kept borders, so the node spares itself a report on the shards
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6850,6 +6851,13 @@ func (x *SetLimitRequest) GetRate() uint64 {
 func (x *SetLimitRequest) GetDryRun() bool {
 	if x != nil {
 		return x.DryRun
+	}
+	return false
+}
+
+func (x *SetLimitRequest) GetHasBorders() bool {
+	if x != nil {
+		return x.HasBorders
 	}
 	return false
 }
@@ -15065,14 +15073,16 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\aRateUse\x12.\n" +
 	"\x13admitted_per_second\x18\x01 \x01(\x01R\x11admittedPerSecond\x12,\n" +
 	"\x12refused_per_second\x18\x02 \x01(\x01R\x10refusedPerSecond\x125\n" +
-	"\x17busiest_node_per_second\x18\x03 \x01(\x01R\x14busiestNodePerSecond\"\xbf\x01\n" +
+	"\x17busiest_node_per_second\x18\x03 \x01(\x01R\x14busiestNodePerSecond\"\xe0\x01\n" +
 	"\x0fSetLimitRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x17\n" +
 	"\x04keys\x18\x03 \x01(\x04H\x00R\x04keys\x88\x01\x01\x12\x19\n" +
 	"\x05bytes\x18\x04 \x01(\x04H\x01R\x05bytes\x88\x01\x01\x12\x17\n" +
 	"\x04rate\x18\x05 \x01(\x04H\x02R\x04rate\x88\x01\x01\x12\x17\n" +
-	"\adry_run\x18\x06 \x01(\bR\x06dryRunB\a\n" +
+	"\adry_run\x18\x06 \x01(\bR\x06dryRun\x12\x1f\n" +
+	"\vhas_borders\x18\a \x01(\bR\n" +
+	"hasBordersB\a\n" +
 	"\x05_keysB\b\n" +
 	"\x06_bytesB\a\n" +
 	"\x05_rate\"\xa9\x01\n" +

@@ -12,7 +12,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/access/limits"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/node"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/shard"
@@ -28,9 +27,6 @@ func (s *Service) keepBorders(ctx context.Context, keys [][]byte, dryRun bool) (
 	if err := s.checkNoMergeAt(ctx, keys); err != nil {
 		return nil, err
 	}
-	if s.areKept(ctx, keys) {
-		return nil, nil
-	}
 	v, err := s.view(ctx, allShards)
 	if err != nil {
 		return nil, err
@@ -43,22 +39,6 @@ func (s *Service) keepBorders(ctx context.Context, keys [][]byte, dryRun bool) (
 		added = append(added, key[1:])
 	}
 	return added, err
-}
-
-// areKept reports whether the borders of one prefix are known to be kept. It spares a report on all shards, which
-// would make setting a limit for each of n tenants take n² time. It asks nothing while a node is unreachable, because
-// each view would wait for that node.
-func (s *Service) areKept(ctx context.Context, keys [][]byte) bool {
-	for id := range s.cfg.Node.Addresses() {
-		if id != s.cfg.Identity.Node && !s.cfg.SupportedBy(id) {
-			return false
-		}
-	}
-	isMissing := func(key []byte) bool {
-		v, err := s.view(ctx, node.ReportQuery{Replicas: true, LeadingOnly: true, Key: key})
-		return err != nil || v.keptBorderAt(key) == nil
-	}
-	return len(keys) <= 2 && !slices.ContainsFunc(keys, isMissing)
 }
 
 // checkNoMergeAt refuses borders that an operator's merge is about to remove, kept or not.

@@ -64,7 +64,11 @@ func (s *Service) SetLimit(ctx context.Context, q *pb.SetLimitRequest) (*pb.SetL
 	if previous, found := before.Find(target); found {
 		r.Previous = api.FromLimit(previous)
 	}
-	if r.Borders, err = s.keepBorders(ctx, target.Borders(), q.DryRun); err != nil {
+	borders := target.Borders()
+	if q.HasBorders {
+		borders = nil
+	}
+	if r.Borders, err = s.keepBorders(ctx, borders, q.DryRun); err != nil {
 		if late, ok := errors.AsType[*shard.InternalError](err); ok {
 			err = notReadyf("the limit was not set; try again, with a longer --timeout if a node is unreachable: %s", late.Reason)
 		}

@@ -101,6 +101,11 @@ func (s *State) serve(request any) (err error) {
 		}
 	case *pb.SetLimitRequest:
 		target := limits.Target{Prefix: string(q.Prefix), User: q.User}
+		for _, key := range target.Borders() {
+			if q.HasBorders && !slices.Contains(s.Boundaries, string(key[1:])) {
+				return errors.New("a limit is set before its boundaries")
+			}
+		}
 		return s.setLimit(limits.Limit{Target: target, Keys: *q.Keys, Bytes: *q.Bytes, Rate: *q.Rate})
 	case *pb.RemoveLimitRequest:
 		if !q.KeepBorders {

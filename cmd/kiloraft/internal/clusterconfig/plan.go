@@ -165,7 +165,8 @@ func planLimits(current, wanted *limits.Set) (room, tighten, loosen []step) {
 		if !found {
 			added++
 		}
-		request := &pb.SetLimitRequest{Prefix: []byte(l.Prefix), User: l.User, Keys: &l.Keys, Bytes: &l.Bytes, Rate: &l.Rate}
+		request := &pb.SetLimitRequest{Prefix: []byte(l.Prefix), User: l.User, Keys: &l.Keys, Bytes: &l.Bytes, Rate: &l.Rate,
+			HasBorders: true} // planBoundaries makes those of all limits together, in an earlier stage
 		switch {
 		case old == l: // no change
 		case isLooser(l.Keys, old.Keys) || isLooser(l.Bytes, old.Bytes) || isLooser(l.Rate, old.Rate):

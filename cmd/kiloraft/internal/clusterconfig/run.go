@@ -14,16 +14,8 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 )
 
-// callsAtOnce lets a node commit several changes together, and wait for an unreachable node once for all of them.
-// Setting a limit may take a report on all shards, and many of these at once would overload a busy cluster.
-func (s stage) callsAtOnce() int {
-	for _, step := range s {
-		if _, setsLimit := step.request.(*pb.SetLimitRequest); setsLimit {
-			return 4
-		}
-	}
-	return 64
-}
+// callsAtOnce lets a node commit many changes together, and wait for an unreachable node once for all of them.
+const callsAtOnce = 64
 
 // Call sends one request to a cluster. It is called concurrently.
 type Call func(ctx context.Context, request any) error
@@ -69,7 +61,7 @@ func (p *Plan) Run(ctx context.Context, call Call, progress func(done int)) (don
 	var mu sync.Mutex
 	for _, stage := range p.stages {
 		group, failed := errgroup.WithContext(ctx)
-		group.SetLimit(stage.callsAtOnce())
+		group.SetLimit(callsAtOnce)
 		for _, s := range stage {
 			group.Go(func() error {
 				if q, ok := s.request.(*etcdpb.AuthUserAddRequest); ok && s.password != "" {
