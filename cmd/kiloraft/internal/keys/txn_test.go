@@ -112,7 +112,7 @@ func TestParseTxnRefusals(t *testing.T) {
 		{"then\nput a", "line 2: put has 1 argument; write put KEY VALUE"},
 		{"then\nput a b c", "line 2: put has 3 arguments; write put KEY VALUE, with double quotes around what has spaces"},
 		{"then\ndelete a .. b", "line 2: delete has 3 arguments; write delete KEY"},
-		{"then\ndel a", `line 2: "del" is no operation; there are put, get, delete, scan, del-range and add`},
+		{"then\ndel a", `line 2: "del" is no operation; there are put, get, delete, scan, del-range, add and append`},
 		{"then\n\"put\" a b", `line 2: "put" is no operation`},
 		{"then\nput \"\" b", "line 2: key is empty"},
 		{"then\nput " + strings.Repeat("k", shard.KeyBytesMax+1) + " b", "line 2: key has 8,193 bytes, the limit is 8,192"},
