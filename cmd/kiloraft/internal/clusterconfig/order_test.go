@@ -34,7 +34,8 @@ func drawState(t *rapid.T) *State {
 		if upTo(3) == 3 {
 			continue
 		}
-		must(t, s.Policy.AddRole(role), s.Policy.GrantPrivileges(role, auth.Privileges(upTo(7)&upTo(7))))
+		some, mask := upTo(7), upTo(7) // so most roles have few privileges
+		must(t, s.Policy.AddRole(role), s.Policy.GrantPrivileges(role, auth.Privileges(some&mask)))
 		for _, span := range someSpans {
 			if coin() {
 				p := auth.Permission{Access: auth.Access(1 + upTo(2)), Key: []byte(span[0]), RangeEnd: []byte(span[1])}
