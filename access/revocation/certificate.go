@@ -3,13 +3,12 @@ package revocation
 import (
 	"crypto/x509"
 	"fmt"
-	"net/url"
 	"strings"
 	"time"
 )
 
 const (
-	// BackdatingMax bounds how far the URI of IssuedURI may lie after NotBefore. Whoever gets an issuer to copy a later
+	// BackdatingMax bounds how far the time in IssuedURN may lie after NotBefore. Whoever gets an issuer to copy a later
 	// time from a request would otherwise escape the revocation of a name.
 	BackdatingMax = time.Hour + time.Second
 
@@ -38,10 +37,8 @@ func Of(c *x509.Certificate) Certificate {
 // cut returns valid UTF-8 of at most TextBytesMax bytes.
 func cut(text string) string { return strings.ToValidUTF8(text[:min(len(text), TextBytesMax)], "") }
 
-// IssuedURI returns the subject alternative name that says when a certificate was issued.
-func IssuedURI(t time.Time) *url.URL {
-	return &url.URL{Scheme: "urn", Opaque: issuedPrefix + t.UTC().Format(time.RFC3339Nano)}
-}
+// IssuedURN returns what follows "urn:" in the subject alternative name that says when a certificate was issued.
+func IssuedURN(t time.Time) string { return issuedPrefix + t.UTC().Format(time.RFC3339Nano) }
 
 func issuedAt(c *x509.Certificate) time.Time {
 	for _, u := range c.URIs {

@@ -25,8 +25,10 @@ func at(d time.Duration) int64 { return noon.Add(d).UnixNano() }
 func issue(name string, serial int64, after time.Duration) *x509.Certificate {
 	return &x509.Certificate{Subject: pkix.Name{CommonName: name}, Issuer: pkix.Name{CommonName: "CA"},
 		SerialNumber: big.NewInt(serial), NotBefore: noon.Add(after - time.Hour).Truncate(time.Second),
-		URIs: []*url.URL{IssuedURI(noon.Add(after))}}
+		URIs: issuedURIs(noon.Add(after))}
 }
+
+func issuedURIs(t time.Time) []*url.URL { return []*url.URL{{Scheme: "urn", Opaque: IssuedURN(t)}} }
 
 func must(l List, err error) List {
 	if err != nil {
@@ -52,7 +54,7 @@ func TestNameCoversTheCertificatesIssuedSoFar(t *testing.T) {
 	expectCovered(t, l, "x--", earlier, later, other)
 
 	foreignLater, backdated, postdated := issue("bob", 4, 2*time.Hour), issue("bob", 5, time.Minute), issue("bob", 6, 0)
-	foreignLater.URIs, backdated.URIs, postdated.URIs = nil, nil, []*url.URL{IssuedURI(noon.AddDate(1, 0, 0))}
+	foreignLater.URIs, backdated.URIs, postdated.URIs = nil, nil, issuedURIs(noon.AddDate(1, 0, 0))
 	expectCovered(t, l, "-xx", foreignLater, backdated, postdated)
 
 	l = must(l.Accept(Of(backdated), at(-time.Minute))) // by a node whose clock is behind

@@ -195,7 +195,7 @@ func (r *Request) certificate(commonName string, role Role, hosts []string, unti
 	t.KeyUsage = x509.KeyUsageDigitalSignature
 	t.BasicConstraintsValid = true // with IsCA false: not an authority
 	t.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
-	t.URIs = []*url.URL{role.uri(), revocation.IssuedURI(r.Now)}
+	t.URIs = []*url.URL{role.uri(), {Scheme: "urn", Opaque: revocation.IssuedURN(r.Now)}}
 	if role == Node {
 		t.ExtKeyUsage = append(t.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
 	}
