@@ -49,13 +49,20 @@ func newCleanedStore(t *testing.T, liveCopies bool) *cleanedStore {
 	return s
 }
 
+// each runs job on the files that match pattern, of which there must be one. Pebble deletes obsolete files in the
+// background, so job may find that a listed file is gone, as a real cleanup job would.
 func (s *cleanedStore) each(pattern string, job func(path string) error) {
-	paths, err := filepath.Glob(filepath.Join(s.config.Dir, pattern))
-	for _, path := range paths {
-		err = errors.Join(err, job(path))
+	s.t.Helper()
+	reached := 0
+	for _, path := range s.glob(pattern) {
+		if err := job(path); err == nil {
+			reached++
+		} else if !errors.Is(err, os.ErrNotExist) {
+			s.t.Fatal(err)
+		}
 	}
-	if err != nil || len(paths) == 0 {
-		s.t.Fatalf("%d files match %s: %v", len(paths), pattern, err)
+	if reached == 0 {
+		s.t.Fatalf("no file matches %s", pattern)
 	}
 }
 
