@@ -72,9 +72,12 @@ func TestSlowTransactionsWin(t *testing.T) {
 			if x.scans {
 				key = fmt.Sprint("busy/", n)
 			}
-			if n%2 == 0 {
+			switch {
+			case x.scans && n%3 == 0:
+				_, _, err = other.Append(ctx, []byte("busy/outbox/"), nil, nil)
+			case n%2 == 0:
 				_, err = other.Put(ctx, []byte(key), nil)
-			} else {
+			default:
 				_, err = etcd.Put(ctx, &etcdpb.PutRequest{Key: []byte("app/" + key)})
 			}
 			return err

@@ -123,6 +123,23 @@ func TestReservationOfARange(t *testing.T) {
 	h.passes(put("\x02d", "in another shard"))
 }
 
+func TestReservationHoldsUpAppendsToItsRange(t *testing.T) {
+	h := newReservationTest(t)
+	c := reserveKey(50, "h/")
+	c.Start, c.End = []byte("\x02h/"), []byte("\x02h0")
+	h.reserves(c)
+	appendTo := func(prefix string) shard.Command {
+		return shard.Command{Kind: shard.KindBatch, Then: []shard.BatchOp{shard.NewAppend([]byte("\x02"+prefix), nil, 0, 100)}}
+	}
+	waiting := h.waits(appendTo("h/"))
+	h.passes(appendTo("i/"))
+	own := h.passes(withAge(50, appendTo("h/")))
+	h.passes(cancelled(c))
+	if later := h.succeeded(waiting); later.Revision <= own.Revision {
+		t.Errorf("the append that has waited has revision %d, and the transaction's has %d", later.Revision, own.Revision)
+	}
+}
+
 func TestReservationOfADeadClientLapses(t *testing.T) {
 	h := newReservationTest(t)
 	h.reserves(reserveKey(50, "g"))

@@ -7,7 +7,6 @@ import (
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kiloraft/kiloraft/api"
-	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
@@ -47,12 +46,10 @@ func scrutinyOf(caller *authn.Caller, what string, r rpc.Rule) authn.Scrutiny {
 	switch {
 	case r.Has(rpc.Nodes | rpc.Introduces | rpc.NoIdentity), what == api.RelayMethod: // the relay's target checks the caller
 		return authn.AsStored
-	case r.Has(rpc.Carries), what == pb.Cluster_InspectKey_FullMethodName, what == pb.Cluster_Usage_FullMethodName:
+	case r.Has(rpc.Carries | rpc.ShowsKeys | rpc.NeedsNoMeta):
 		return authn.AsHeard
 	case r.Has(rpc.WhileFounding), caller.IsMember() && what == etcdpb.Maintenance_Snapshot_FullMethodName:
 		return authn.IfPossible
-	case what == pb.Admin_TransferLeader_FullMethodName, what == etcdpb.Maintenance_Defragment_FullMethodName:
-		return authn.AsHeard // they may help a meta shard without a quorum
 	case r.Has(rpc.Admins) && !r.Has(rpc.Routine|rpc.WithoutCluster) && changesCluster(what):
 		return authn.AfterRead
 	}

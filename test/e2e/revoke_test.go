@@ -102,6 +102,11 @@ func TestRevocationOutlastsARestoreToAnEarlierRevision(t *testing.T) {
 		restored.mustGet("k", "v")
 		restored.expectRevoked("bob", restored.Nodes[0])
 	}
+
+	// The backup's own cluster has the newer list.
+	c.succeedsAs("ops", "cert", "revoke", "--name", "bob", "--undo")
+	c.succeedsAs("ops", "restore", "--from", location, "--revision", earlier, "--replace", "--yes")
+	c.succeedsAs("bob", "kv", "get", "k")
 }
 
 func TestCertStatusChecksEachRoundOfReplacingACA(t *testing.T) {

@@ -40,6 +40,8 @@ const (
 	Lasting        // a stream of etcd's API that stays open as long as its client likes
 	Carries        // a stream that carries the operations of clients or of nodes; an orderly stop waits for it
 	Routine        // a method of the service Admin that a backup or a restore repeats all the time
+	ShowsKeys      // its response has keys or parts of them, although it is served WhileFounding
+	NeedsNoMeta    // an admin's change that works without the meta shard, and may help it to a quorum
 
 	// Users is all kinds of users.
 	Users = NoIdentity | AnyUser | RootUser

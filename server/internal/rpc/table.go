@@ -34,10 +34,10 @@ var Table = map[string]Rule{
 	pb.Cluster_ListOperations_FullMethodName:   Clients | RootUser | Monitor | UnlessInsecure | WhileFounding,
 	pb.Cluster_ExplainPlacement_FullMethodName: Clients | RootUser | Monitor | UnlessInsecure | WhileFounding,
 	pb.Cluster_ListPins_FullMethodName:         Clients | RootUser | Monitor | Backup | UnlessInsecure | WhileFounding,
-	// These show keys, or parts of them.
-	pb.Cluster_InspectKey_FullMethodName: Clients | RootUser | WhileFounding,
-	pb.Cluster_Usage_FullMethodName:      Clients | AnyUser | WhileFounding,
-	pb.Cluster_HeatMap_FullMethodName:    Clients | RootUser | Monitor | WhileFounding,
+
+	pb.Cluster_InspectKey_FullMethodName: Clients | RootUser | WhileFounding | ShowsKeys,
+	pb.Cluster_Usage_FullMethodName:      Clients | AnyUser | WhileFounding | ShowsKeys,
+	pb.Cluster_HeatMap_FullMethodName:    Clients | RootUser | Monitor | WhileFounding | ShowsKeys,
 
 	pb.Diagnosis_PlanSplit_FullMethodName: Clients | RootUser | Operate,
 	pb.Diagnosis_Callers_FullMethodName:   Clients | RootUser | Monitor | WhileFounding,
@@ -56,7 +56,7 @@ var Table = map[string]Rule{
 	pb.Admin_DrainNode_FullMethodName:        Admins | Operate,
 	pb.Admin_DecommissionNode_FullMethodName: Admins | Operate,
 	pb.Admin_CancelOperation_FullMethodName:  Admins | Operate,
-	pb.Admin_TransferLeader_FullMethodName:   Admins | Operate,
+	pb.Admin_TransferLeader_FullMethodName:   Admins | Operate | NeedsNoMeta,
 	pb.Admin_SetSetting_FullMethodName:       Admins | Operate,
 	pb.Admin_ResetSetting_FullMethodName:     Admins | Operate,
 	pb.Admin_SetLimit_FullMethodName:         Admins | Operate,
@@ -134,7 +134,7 @@ var Table = map[string]Rule{
 
 	etcdpb.Maintenance_Status_FullMethodName:     Clients | AnyUser,
 	etcdpb.Maintenance_Alarm_FullMethodName:      Clients | AnyUser,
-	etcdpb.Maintenance_Defragment_FullMethodName: Admins | RootUser | Operate,
+	etcdpb.Maintenance_Defragment_FullMethodName: Admins | RootUser | Operate | NeedsNoMeta,
 	etcdpb.Maintenance_Hash_FullMethodName:       Admins | RootUser,
 	etcdpb.Maintenance_HashKV_FullMethodName:     Admins | RootUser,
 	etcdpb.Maintenance_Snapshot_FullMethodName:   Admins | RootUser,
