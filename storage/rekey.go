@@ -49,6 +49,7 @@ type rekeying struct {
 	cfg     Config // its FS does not decrypt
 	sources encryption.Keys
 	target  *encryption.Key
+	resumes bool // an earlier start has begun it, so the store opens under no single key
 
 	dirs       []string
 	files      []rekeyedFile // without the format file
@@ -65,8 +66,8 @@ type rekeyedFile struct {
 
 // rekey brings all files of a store under the first of cfg.Keys. cfg.FS does not decrypt. The caller has the lock.
 func rekey(cfg Config, state keyState) error {
-	r := &rekeying{cfg: cfg, sources: state.inUse(), target: cfg.Keys.First()}
-	if len(state.noted) == 0 && state.format.String() == r.target.String() {
+	r := &rekeying{cfg: cfg, sources: state.inUse(), target: cfg.Keys.First(), resumes: len(state.noted) > 0}
+	if !r.resumes && state.format.String() == r.target.String() {
 		return nil
 	}
 	if err := r.plan(""); err != nil {
@@ -139,8 +140,11 @@ func (r *rekeying) planFile(path string, info vfs.FileInfo, isKept bool) error {
 		}
 	case !header.HasBody: // a crash has torn the header of an empty file, which every key reads as such
 		f.key = encryption.RandomKey()
-	case isKept: // it may be kept for this very damage
-		r.cfg.Logger.Warn("storage: cannot change the key of a kept file, because its header is corrupt or belongs "+
+	case isKept || (r.resumes && r.target != nil):
+		// A kept file may be kept for this very damage. And a change that has begun must end, or nothing could open
+		// the store. Open then removes the file if it is obsolete, and otherwise reports the damage. That needs a key:
+		// in a plain store, an encrypted WAL would pass for an empty one.
+		r.cfg.Logger.Warn("storage: cannot change the key of a file, because its header is corrupt or belongs "+
 			"to a key that --store-key-file lacks", slog.String("file", path))
 		return nil
 	default: // not ErrDamaged: the store may not need this file

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -232,6 +233,34 @@ func TestChangeOfKeyIsRefusedBeforeItBegins(t *testing.T) {
 	before := readFile(t, fs, "store/cut-1/000001.log")
 	if open(t, Config{FS: fs, Keys: both}); !bytes.Equal(before, readFile(t, fs, "store/cut-1/000001.log")) {
 		t.Error("a kept file with a corrupt header was changed")
+	}
+}
+
+func TestInterruptedChangeOfKeyEndsBesideACorruptHeader(t *testing.T) {
+	for _, pattern := range []string{"OPTIONS-*", "*.log", "*.sst", "MANIFEST-*"} {
+		fs, path := keptStore(t, oldKey), ""
+		for _, name := range slices.Sorted(maps.Keys(allFiles(t, fs, "store"))) {
+			if matches, _ := filepath.Match("store/"+pattern, name); matches {
+				path = name
+			}
+		}
+		content := readFile(t, fs, path)
+		content[20] ^= 1
+		replace(t, fs, path, content)
+		replace(t, fs, "store/"+rekeyingFileName, []byte(rekeyingNote(encryption.Keys{oldKey, nil})))
+		requireUntouched(t, Config{FS: fs, Keys: encryption.Keys{nil, oldKey}}, ErrUnusable, path, "as the first line")
+
+		e, err := Open(Config{Dir: "store", FS: fs, Keys: encryption.Keys{oldKey}, Fatal: func(error) {}})
+		if err == nil { // a table is read later
+			err = e.db.CheckLevels(nil)
+			_ = e.Abandon() // it has failed
+		}
+		if err == nil || errors.Is(err, ErrUnusable) {
+			t.Errorf("%s: %v, want damage", path, err)
+		}
+		if _, noted := allFiles(t, fs, "store")["store/"+rekeyingFileName]; noted {
+			t.Errorf("%s: the change has not ended, so `debug accept-loss` would refuse", path)
+		}
 	}
 }
 
