@@ -7,9 +7,9 @@ import (
 
 // unprotectedFiles is node.Config.UnprotectedFiles.
 func (s *server) unprotectedFiles() []string {
-	var dataDir datadir.Dir
+	var dataDir, walDir string
 	if s.cfg.hasDataDir() {
-		dataDir = datadir.Dir(s.cfg.Member.DataDir)
+		dataDir, walDir = s.cfg.Member.DataDir, s.cfg.Member.WALDir
 	}
-	return storekey.Unprotected(s.cfg.Store, dataDir, s.engine.KeyFingerprint())
+	return storekey.Unprotected(s.cfg.Store, datadir.Dir(dataDir), walDir, s.engine.KeyFingerprint())
 }

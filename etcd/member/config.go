@@ -22,6 +22,8 @@ type Config struct {
 	ClientURLs []string // --advertise-client-urls
 	// DataDir is --data-dir. With it the store may be copied while it runs, and is rebuilt if it is refused.
 	DataDir string
+	// WALDir is --wal-dir, or "". Only etcd has written to it.
+	WALDir string
 	// LocalAddr, unless it is the zero value, is the address from which the member calls others.
 	LocalAddr netip.Addr
 	// Remote says that the first peer URL is not IsLocal. So another cluster may have a member there.

@@ -16,15 +16,21 @@ import (
 )
 
 // Unprotected returns the paths of data that a node has kept for its operator, and that is not under the key with a
-// fingerprint. dataDir is that of `kiloraft etcd`, or "". A path may be a pattern of the shell. It reads directories.
-func Unprotected(store string, dataDir datadir.Dir, fingerprint string) (paths []string) {
+// fingerprint. dataDir and walDir are those of `kiloraft etcd`, or "". A path may be a pattern of the shell. It reads
+// directories.
+func Unprotected(store string, dataDir datadir.Dir, walDir, fingerprint string) (paths []string) {
 	if kept := filepath.Join(store, format1.KeptDir); len(list(kept)) > 0 {
 		paths = append(paths, kept)
 	}
 	if dataDir == "" {
 		return paths
 	}
-	for _, pattern := range []string{dataDir.Database() + ".etcd*", filepath.Join(dataDir.WAL(), "*.wal")} {
+	patterns := []string{dataDir.Database() + ".etcd*", filepath.Join(filepath.Dir(dataDir.Database()), "*.snap*"),
+		filepath.Join(dataDir.WAL(), "*.wal")}
+	if walDir != "" && filepath.Clean(walDir) != dataDir.WAL() {
+		patterns = append(patterns, filepath.Join(walDir, "*.wal"))
+	}
+	for _, pattern := range patterns {
 		for _, entry := range list(filepath.Dir(pattern)) {
 			if matched, _ := filepath.Match(filepath.Base(pattern), entry.Name()); matched {
 				paths = append(paths, pattern)

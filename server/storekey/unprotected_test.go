@@ -18,15 +18,17 @@ func TestKeptDataIsFound(t *testing.T) {
 	must(t, err)
 	must(t, old.Close())
 	must(t, dir.PlaceDecoy())
-	if paths := Unprotected(dir.Store(), dir, key.String()); len(paths) > 0 {
+	if paths := Unprotected(dir.Store(), dir, dir.File("elsewhere"), key.String()); len(paths) > 0 {
 		t.Errorf("all is under the key, except %q", paths)
 	}
-	for _, name := range []string{"kiloraft/format1/000001.sst", "snap/db.etcd.1", "snap/db.etcd.2", "wal/0-0.wal"} {
+	for _, name := range []string{"kiloraft/format1/000001.sst", "snap/db.etcd.1", "snap/db.etcd.2", "snap/9.snap.db",
+		"wal/0-0.wal", "elsewhere/0-0.wal"} {
 		must(t, os.MkdirAll(filepath.Dir(dir.File(name)), 0o700))
 		must(t, os.WriteFile(dir.File(name), nil, 0o600))
 	}
-	want := []string{dir.File("kiloraft/format1"), dir.File("snap/db.etcd*"), dir.File("wal/*.wal"), dir.OldStore()}
-	if paths := Unprotected(dir.Store(), dir, "another"); !slices.Equal(paths, want) {
+	want := []string{dir.File("kiloraft/format1"), dir.File("snap/db.etcd*"), dir.File("snap/*.snap*"),
+		dir.File("wal/*.wal"), dir.File("elsewhere/*.wal"), dir.OldStore()}
+	if paths := Unprotected(dir.Store(), dir, dir.File("elsewhere"), "another"); !slices.Equal(paths, want) {
 		t.Errorf("%q, want %q", paths, want)
 	}
 }

@@ -68,7 +68,7 @@ func (f *Flags) translate(ctx context.Context, n *Node, log *slog.Logger) (err e
 	if wiped, err := f.member(f.intent(datadir.Intent{})); err == nil && !f.discovers() {
 		c.Member.FoundsIfWiped = wiped.Remote && !wiped.Existing && len(wiped.InitialCluster) == 1
 	}
-	c.Member.DataDir = string(n.dir)
+	c.Member.DataDir, c.Member.WALDir = string(n.dir), f.Text("wal-dir")
 	c.Store, c.AuditLog = n.dir.Store(), f.Text("audit-log")
 	c.Member.Settings, err = f.settings()
 	return errors.Join(err, f.diagnosis(n), f.keepalive(n), f.history(c.Member), f.electionTimeout(n), f.limits(n),
