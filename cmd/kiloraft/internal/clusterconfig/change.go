@@ -70,7 +70,7 @@ func (p *Plan) Changes() []Change {
 	changes := []Change{}
 	for _, s := range p.stages {
 		for _, step := range s {
-			changes = append(changes, step.changes...)
+			changes = append(changes, step.counted()...)
 		}
 	}
 	slices.SortStableFunc(changes, func(a, b Change) int {

@@ -1,6 +1,7 @@
 package clusterconfig
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -121,7 +122,8 @@ func (j *journey) check(s *State, request any) {
 	}
 	requireBounds := func(of *State, why string) {
 		for _, l := range of.Limits.All() {
-			if has, found := s.Limits.Find(l.Target); !found || (of == j.old && isLooser(has.Keys, l.Keys)) {
+			has, found := s.Limits.Find(l.Target)
+			if !found || stricter(has.Keys, l.Keys) != has.Keys || stricter(has.Rate, l.Rate) != has.Rate {
 				j.t.Fatalf("after %T %[1]v, %s without the limit of %v", request, why, l.Target)
 			}
 		}
@@ -285,6 +287,48 @@ func TestApplicationsKeepRunning(t *testing.T) {
 				t.Errorf("%s: ann is cut off after %v", name, request)
 			}
 		}
+	}
+}
+
+func TestNarrowerAccessCutsNobodyOff(t *testing.T) {
+	file := func(roles, wide, narrow string) string {
+		return fmt.Sprintf("roles: {r1: {permissions: [{access: %s, prefix: a/}%s]}, "+
+			"r2: {permissions: [{access: write, prefix: a/x}]}}\nusers: {ann: {no_password: true, roles: [%s]}}", wide, narrow, roles)
+	}
+	const narrow = ", {access: write, prefix: a/x}"
+	for name, c := range map[string][2]string{
+		"by another role":       {file("r1", "readwrite", ""), file("r1, r2", "read", "")},
+		"by another permission": {file("r1", "readwrite", ""), file("r1", "read", narrow)},
+		"from write to read":    {file("r1", "write", ""), file("r1", "read", narrow)},
+	} {
+		s := stateOf(t, c[0])
+		plan, err := planOf(s, c[1], Options{})
+		must(t, err)
+		if changes := plan.Changes(); len(changes) != 2 {
+			t.Errorf("%s: the difference is %v", name, changes)
+		}
+		for _, request := range plan.requests() {
+			if must(t, s.serve(request)); !rightsOf(s)["ann writes a/x"] {
+				t.Errorf("%s: ann is cut off after %v", name, request)
+			}
+		}
+	}
+}
+
+func TestPinIsSwappedInAFullCluster(t *testing.T) {
+	file := func(first int) string {
+		var b strings.Builder
+		for i := range pins.CountMax {
+			fmt.Fprintf(&b, "- {prefix: p%d/, nodes: [1, 2, 3]}\n", first+i)
+		}
+		return "pins:\n" + b.String()
+	}
+	s := stateOf(t, file(0))
+	plan, err := planOf(s, file(1), Options{Prune: true})
+	must(t, err)
+	must(t, plan.Check(t.Context(), func(_ context.Context, dryRun any) error { return s.clone().serve(dryRun) }))
+	if s.apply(t, file(1), Options{Prune: true}); s.Pins.Find("p0/") != nil || len(s.Pins.All()) != pins.CountMax {
+		t.Error("the pins are not those of the file")
 	}
 }
 

@@ -39,6 +39,8 @@ type stage []step
 type step struct {
 	request  any // of etcd's service Auth, or of the service Admin
 	changes  []Change
+	interim  bool   // it makes only half of its change, which a later step completes and counts
+	noRoom   bool   // its pin is one too many until an earlier step has run, so a node would refuse its dry run
 	line     int    // of a pin
 	password string // of a new user; Run adds its hash to the request
 }
@@ -93,6 +95,14 @@ func inTurn(steps ...[]step) (stages []stage) {
 
 func newStep(request any, c Change) step { return step{request: request, changes: []Change{c}} }
 
+// counted returns the changes that the step completes.
+func (s step) counted() []Change {
+	if s.interim {
+		return nil
+	}
+	return s.changes
+}
+
 // planSettings keeps the order of names, in which nodes apply settings too.
 func planSettings(current []*pb.Setting, f *File, prune bool) (steps []step, err error) {
 	for _, name := range slices.Sorted(maps.Keys(f.settings)) {
@@ -128,7 +138,7 @@ func planPins(current, wanted *pins.Set, lines map[string]int) (room, set, remov
 			continue
 		}
 		s := newStep(&pb.SetPinRequest{Pin: pin.Proto()}, newChange(KindPin, pin.Prefix, pinText(old), pinText(pin)))
-		s.line = lines[pin.Prefix]
+		s.line, s.noRoom = lines[pin.Prefix], old == nil && len(current.All()) == pins.CountMax
 		set = append(set, s)
 	}
 	for _, pin := range current.All() {
@@ -165,14 +175,22 @@ func planLimits(current, wanted *limits.Set) (room, tighten, loosen []step) {
 		if !found {
 			added++
 		}
-		request := &pb.SetLimitRequest{Prefix: []byte(l.Prefix), User: l.User, Keys: &l.Keys, Bytes: &l.Bytes, Rate: &l.Rate,
-			HasBorders: true} // planBoundaries makes those of all limits together, in an earlier stage
-		switch {
+		set := func(l limits.Limit, c Change) step {
+			return newStep(&pb.SetLimitRequest{Prefix: []byte(l.Prefix), User: l.User, Keys: &l.Keys, Bytes: &l.Bytes,
+				Rate: &l.Rate, HasBorders: true}, c) // planBoundaries makes those of all limits together, in an earlier stage
+		}
+		both := limits.Limit{Target: l.Target, Keys: stricter(l.Keys, old.Keys), Bytes: stricter(l.Bytes, old.Bytes),
+			Rate: stricter(l.Rate, old.Rate)}
+		switch c := limitChange(l.Target, old, l); {
 		case old == l: // no change
-		case isLooser(l.Keys, old.Keys) || isLooser(l.Bytes, old.Bytes) || isLooser(l.Rate, old.Rate):
-			loosen = append(loosen, newStep(request, limitChange(l.Target, old, l)))
+		case both == l:
+			tighten = append(tighten, set(l, c))
+		case both == old:
+			loosen = append(loosen, set(l, c))
 		default:
-			tighten = append(tighten, newStep(request, limitChange(l.Target, old, l)))
+			first := set(both, c)
+			first.interim = true
+			tighten, loosen = append(tighten, first), append(loosen, set(l, c))
 		}
 	}
 	for _, l := range current.All() {
@@ -186,8 +204,8 @@ func planLimits(current, wanted *limits.Set) (room, tighten, loosen []step) {
 	return room, tighten, append(loosen, remove...)
 }
 
-// isLooser compares two bounds, of which 0 is none.
-func isLooser(bound, old uint64) bool { return old != 0 && (bound == 0 || bound > old) }
+// stricter returns the lower of two bounds, of which 0 is none.
+func stricter(a, b uint64) uint64 { return min(cmp.Or(a, b), cmp.Or(b, a)) }
 
 func limitChange(target limits.Target, before, after limits.Limit) Change {
 	if target.User != "" {

@@ -15,8 +15,8 @@ package clusterconfig
 //  6. Revoke permissions. Every permission is then one of the new state.
 //  7. Grant the other roles.
 //
-// A grant replaces the permission for the same keys. If that takes an access away, the role counts as losing one.
-// A privilege counts as a permission.
+// A grant replaces the permission for the same keys. If that takes an access away, it counts as a revocation. So a
+// change from read to write takes two steps, with read and write in between. A privilege counts as a permission.
 
 import (
 	"maps"
@@ -164,10 +164,19 @@ func (a *accessPlanner) planRole(wanted auth.Role) {
 	a.planPrivileges(name, old.Privileges, wanted.Privileges, grantStage)
 	before, after := byRange(old.Permissions), byRange(wanted.Permissions)
 	for _, permission := range wanted.Permissions {
-		if replaced := before[rangeOf(permission)]; replaced.Access != permission.Access {
-			c := fieldChange(KindRole, name, FieldPermissions, permissionText(replaced), permissionText(permission))
-			a.add(grantStage, newStep(&etcdpb.AuthRoleGrantPermissionRequest{Name: name, Perm: permission.Proto()}, c),
-				func(p *auth.Policy) error { return p.GrantPermission(name, permission) })
+		replaced, both := before[rangeOf(permission)], permission
+		both.Access |= replaced.Access
+		c := fieldChange(KindRole, name, FieldPermissions, permissionText(replaced), permissionText(permission))
+		grant := func(stage int, granted auth.Permission) {
+			s := newStep(&etcdpb.AuthRoleGrantPermissionRequest{Name: name, Perm: granted.Proto()}, c)
+			s.interim = granted.Access != permission.Access
+			a.add(stage, s, func(p *auth.Policy) error { return p.GrantPermission(name, granted) })
+		}
+		if both.Access != replaced.Access {
+			grant(grantStage, both)
+		}
+		if both.Access != permission.Access {
+			grant(revokePermissions, permission)
 		}
 	}
 	for _, permission := range old.Permissions {

@@ -33,6 +33,9 @@ func (p *Plan) Check(ctx context.Context, call Call) error {
 			default:
 				continue
 			}
+			if s.noRoom {
+				continue
+			}
 			if err := call(ctx, dryRun); err != nil {
 				return s.failure(err)
 			}
@@ -78,7 +81,7 @@ func (p *Plan) Run(ctx context.Context, call Call, progress func(done int)) (don
 				}
 				mu.Lock()
 				defer mu.Unlock()
-				done += len(s.changes)
+				done += len(s.counted())
 				progress(done)
 				return nil
 			})
