@@ -7,6 +7,7 @@
 //   - founding_test.go, snapshots_test.go: clusters that have old and new nodes from their start;
 //   - merge_test.go: the old client and its watch, while today's shards merge and a large delete happens;
 //   - refusals_test.go, half_done_test.go: what is refused, and what the operator is told;
+//   - features_test.go: today's client and command line at each stage of an upgrade;
 //   - members_test.go, members_users_test.go: members of `kiloraft etcd`, the second with certificates and users.
 //
 // The others cover the older versions, too:

@@ -147,7 +147,7 @@ func setPin(ctx context.Context, cc *cli.Context, c *connection.Conn, pin *pins.
 	request := &kiloraftpb.SetPinRequest{Pin: pin.Proto(), DryRun: dryRun}
 	response, err := connection.CallAdmin(ctx, c, kiloraftpb.AdminClient.SetPin, request)
 	if err != nil {
-		return ExplainOldNode(err)
+		return err
 	}
 	if strings.HasSuffix(pin.Prefix, "*") {
 		cc.PrintMessage("kiloraft: warning: a prefix is not a pattern, so the pin applies only to keys with a literal *")
@@ -238,7 +238,7 @@ func awaitPin(ctx context.Context, cc *cli.Context, c *connection.Conn, pin *pin
 
 func listPins(ctx context.Context, c *connection.Conn) ([]*kiloraftpb.PinInfo, error) {
 	response, err := connection.CallCluster(ctx, c, kiloraftpb.ClusterClient.ListPins, &kiloraftpb.ListPinsRequest{})
-	return response.GetPins(), ExplainOldNode(err)
+	return response.GetPins(), err
 }
 
 func placementUnpinCommand(cc *cli.Context) *cobra.Command {
@@ -263,7 +263,7 @@ func placementUnpinCommand(cc *cli.Context) *cobra.Command {
 			request := &kiloraftpb.RemovePinRequest{Prefix: []byte(prefix), DryRun: *dryRun}
 			response, err := connection.CallAdmin(ctx, c, kiloraftpb.AdminClient.RemovePin, request)
 			if err != nil {
-				return ExplainOldNode(err)
+				return err
 			}
 			return printUnpin(cc, request, response)
 		})(cmd, args)

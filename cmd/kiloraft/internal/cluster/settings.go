@@ -167,7 +167,7 @@ func settingsResetCommand(cc *cli.Context) *cobra.Command {
 				return cli.Usagef("%v", invalid)
 			}
 			if err != nil {
-				return ExplainOldNode(err)
+				return err
 			}
 			r, origin := newSettingRecord(response.GetSetting()), "its default"
 			if r.Set {

@@ -38,7 +38,7 @@ func mergePrefix(ctx context.Context, cc *cli.Context, c *connection.Conn, prefi
 		request := &kiloraftpb.PrefixRequest{Prefix: prefix, DryRun: dryRun}
 		response, err := connection.CallAdmin(ctx, c, kiloraftpb.AdminClient.MergePrefix, request)
 		if err != nil {
-			return ExplainOldNode(err)
+			return err
 		}
 		r.Before = max(r.Before, response.GetShards())
 		operations := response.GetOperations()

@@ -1,12 +1,9 @@
 package cluster
 
 import (
-	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/shard"
@@ -29,13 +26,4 @@ func addPrefixFlag(cmd *cobra.Command, usage, advice string) func() ([]byte, err
 
 func prefixText(prefix []byte) string {
 	return fmt.Sprintf("prefix \"%s\"", shard.FormatUserKey(prefix))
-}
-
-// ExplainOldNode replaces the error of a node that lacks a method.
-func ExplainOldNode(err error) error {
-	if status.Code(err) == codes.Unimplemented {
-		return errors.New("the node's release is too old for this command; upgrade all nodes, then run " +
-			"`kiloraft upgrade finalize`")
-	}
-	return err
 }

@@ -99,7 +99,7 @@ func beginScatterOfPrefix(
 		asked := time.Now()
 		response, err := connection.CallAdmin(ctx, c, kiloraftpb.AdminClient.ScatterPrefix, request)
 		if _, changing := errors.AsType[*shard.NotReadyError](err); !changing {
-			return response, ExplainOldNode(err)
+			return response, err
 		}
 		if !said {
 			cc.PrintMessage("waiting, because %v", err)

@@ -41,7 +41,7 @@ func splitEvenly(
 	defer meter.Stop()
 	plan, err := c.PlanSplit(ctx, q)
 	if err != nil {
-		return nil, nil, ExplainOldNode(err)
+		return nil, nil, err
 	}
 	r := &evenSplitRecord{DryRun: dryRun, Splits: []splitRecord{}}
 	r.Parts = output.ConvertAll(plan.GetParts(), func(p *kiloraftpb.SplitPart) partRecord {

@@ -174,5 +174,5 @@ func changeAuth[Q, R any](ctx context.Context, r remote, m method[etcdpb.AuthCli
 
 func callAdmin[Q, R any](ctx context.Context, r remote, m method[pb.AdminClient, Q, R], q *Q) error {
 	_, err := connection.CallAdmin(ctx, r.conn, m, q)
-	return cluster.ExplainOldNode(err)
+	return err
 }

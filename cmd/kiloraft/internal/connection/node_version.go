@@ -2,6 +2,7 @@ package connection
 
 import (
 	"context"
+	"strings"
 	"sync/atomic"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -14,8 +15,14 @@ import (
 )
 
 // versionCheck keeps the calls of one connection from a node that api.CheckNodeVersion refuses. It checks every
-// answer to Info, and asks for one before the first other call.
-type versionCheck struct{ passed atomic.Bool }
+// answer to Info, and asks for one before the first other call. It also explains a call that the node lacks.
+type versionCheck struct {
+	passed     atomic.Bool
+	hasCluster atomic.Bool // a node without one answers most calls with Unimplemented, and says why
+}
+
+var errOldNode = status.Error(codes.Unimplemented, "the node's release is too old for this command; upgrade all "+
+	"nodes, then run `kiloraft upgrade finalize`")
 
 // intercept must be the connection's first interceptor, so that its question gets the user's token.
 func (v *versionCheck) intercept(
@@ -43,11 +50,16 @@ func (v *versionCheck) intercept(
 			return err
 		}
 	}
-	return invoke(ctx, method, request, reply, conn, options...)
+	err := invoke(ctx, method, request, reply, conn, options...)
+	if status.Code(err) == codes.Unimplemented && v.hasCluster.Load() && strings.HasPrefix(method, "/kiloraft.") {
+		return errOldNode
+	}
+	return err
 }
 
 func (v *versionCheck) check(info *kiloraftpb.InfoResponse) error {
 	err := api.CheckNodeVersion(info)
 	v.passed.Store(err == nil)
+	v.hasCluster.Store(info.Uninitialized == nil)
 	return api.Status(err)
 }

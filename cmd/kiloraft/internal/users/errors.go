@@ -10,8 +10,6 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 )
 
-var errNoPrivileges = errors.New("privileges need Kiloraft 0.16.0; upgrade all nodes, then run `kiloraft upgrade finalize`")
-
 // is reports whether a node has answered with one of etcd's errors.
 func is(err, etcdError error) bool {
 	return err != nil && err.Error() == rpctypes.ErrorDesc(etcdError)

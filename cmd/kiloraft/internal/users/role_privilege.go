@@ -88,9 +88,7 @@ func withPrivilege(
 		privilege := parsed.Names()[0]
 		return run(cmd.Context(), cc, subject{Role: role}, func(ctx context.Context, c *connection.Conn, s subject) error {
 			response, err := connection.CallAdmin(ctx, c, method, &pb.PrivilegeRequest{Role: role, Privilege: privilege})
-			if status.Code(err) == codes.Unimplemented {
-				return errNoPrivileges
-			} else if err != nil {
+			if err != nil {
 				return err
 			}
 			r := privilegeChange{s, privilege, response.Changed, append([]string{}, response.Privileges...)}
