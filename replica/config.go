@@ -214,7 +214,8 @@ type view interface {
 	SizesAt(span shard.Span, at shard.Revision, exact bool, each func(key []byte, bytes int)) (resume []byte, err error)
 	KeyHistories(o storage.KeyHistoryOptions, each func(*storage.KeyHistory)) (resume []byte, err error)
 	Versions(key []byte, max int) ([]storage.Version, error)
-	EachVersion(key []byte, at shard.Revision, each func(shard.Revision, storage.VersionHeader, []byte) bool) error
+	EachVersion(key []byte, at shard.Revision, keyOnly bool,
+		each func(shard.Revision, storage.VersionHeader, []byte) bool) error
 	HasHistory(q storage.HistoryQuery) (bool, error)
 	RangeCost(span shard.Span, above shard.Revision, max int) (steps int, err error)
 }

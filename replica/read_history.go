@@ -26,7 +26,7 @@ func (rd *read) historyPage(v view, at shard.Revision) (shard.Result, error) {
 	threshold := shard.Revision(r.gcThreshold.Load()) // published before anything below it is removed
 	oldest := max(threshold, r.store.oldestFor(rd.stream), cutoffs.Restored)
 	p := historyBuilder{command: c, oldest: oldest, oldestDelete: max(threshold+1, oldest), from: at + 1}
-	if err := v.EachVersion(c.Key, at, p.add); err != nil {
+	if err := v.EachVersion(c.Key, at, c.KeysOnly, p.add); err != nil {
 		return shard.Result{}, &shard.InternalError{Reason: "reading the store: " + err.Error()}
 	}
 	if !p.ended {
@@ -66,10 +66,10 @@ type historyBuilder struct {
 // add takes the next version, and reports whether the page goes on.
 func (p *historyBuilder) add(revision shard.Revision, h storage.VersionHeader, value []byte) bool {
 	c := p.command
+	size := len(c.Key) + len(value) // a value that had to be read counts, even if the page leaves it out
 	if c.KeysOnly {
 		value = nil
 	}
-	size := len(c.Key) + len(value)
 	p.visits++
 	switch {
 	case len(p.rows) > 0 && p.from <= p.oldest: // the last version was the oldest visible state

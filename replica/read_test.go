@@ -336,7 +336,7 @@ var errBroken = errors.New("a block with a bad checksum")
 func (brokenView) Get([]byte, shard.Revision) ([]byte, shard.Revision, bool, error) {
 	return nil, 0, false, errBroken
 }
-func (brokenView) EachVersion([]byte, shard.Revision, func(shard.Revision, storage.VersionHeader, []byte) bool) error {
+func (brokenView) EachVersion([]byte, shard.Revision, bool, func(shard.Revision, storage.VersionHeader, []byte) bool) error {
 	return errBroken
 }
 func (brokenView) HasHistory(storage.HistoryQuery) (bool, error) { return false, errBroken }

@@ -43,9 +43,20 @@ func readKeysOnly(t *testing.T, e *Engine, at shard.Revision, keys int) (fetched
 			if err != nil || !reflect.DeepEqual(got[i], row) || !reflect.DeepEqual(single, row) {
 				t.Fatalf("a scan has %+v and a get %+v, want %+v: %v", got[i], single, row, err)
 			}
+			if got, want := historyOf(v, row.Key, at, true), historyOf(plain, row.Key, at, false); got != want {
+				t.Fatalf("the history is %s, want %s", got, want)
+			}
 		}
 	}
 	return v.it.Stats().InternalStats.SeparatedPointValue.ValueBytesFetched
+}
+
+func historyOf(v *View, key []byte, at shard.Revision, keyOnly bool) (text string) {
+	must(v.EachVersion(key, at, keyOnly, func(rev shard.Revision, h VersionHeader, _ []byte) bool {
+		text += fmt.Sprintln(rev, h.Changes(), h.Tombstone, h.KeyMeta)
+		return true
+	}))
+	return text
 }
 
 func countHeaderCopies(t *testing.T, e *Engine) (copies int) {

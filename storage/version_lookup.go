@@ -55,7 +55,7 @@ func (v *View) RowWithoutValueAt(key []byte, at shard.Revision) (row shard.Row, 
 // from replica to replica.
 func (v *View) Versions(key []byte, max int) ([]Version, error) {
 	var found []Version
-	err := v.EachVersion(key, shard.MaxRevision, func(rev shard.Revision, h VersionHeader, value []byte) bool {
+	err := v.EachVersion(key, shard.MaxRevision, false, func(rev shard.Revision, h VersionHeader, value []byte) bool {
 		if len(found) == max {
 			return false
 		}
@@ -68,7 +68,7 @@ func (v *View) Versions(key []byte, max int) ([]Version, error) {
 // FindOp returns the newest revision above a given one at which op wrote a version of a key
 // in the user keyspace. It reads all versions of the key above that revision.
 func (v *View) FindOp(key []byte, op shard.OpID, above shard.Revision) (rev shard.Revision, found bool, err error) {
-	err = v.EachVersion(key, shard.MaxRevision, func(at shard.Revision, h VersionHeader, _ []byte) bool {
+	err = v.EachVersion(key, shard.MaxRevision, false, func(at shard.Revision, h VersionHeader, _ []byte) bool {
 		if at <= above {
 			return false
 		}
@@ -150,18 +150,22 @@ func (v *View) RangeCost(span shard.Span, above shard.Revision, max int) (steps 
 }
 
 // EachVersion calls each for every version of a key at or below a revision, newest first, until it returns false.
-// value is valid during the call.
+// value is valid during the call. With keyOnly a large value is usually left on disk, as in readRow.
 func (v *View) EachVersion(
-	key []byte, at shard.Revision, each func(rev shard.Revision, h VersionHeader, value []byte) bool,
+	key []byte, at shard.Revision, keyOnly bool, each func(rev shard.Revision, h VersionHeader, value []byte) bool,
 ) error {
 	if err := v.prepareKey(key); err != nil {
 		return err
 	}
 	v.key = appendVersionKey(v.key[:0], key, at)
 	for ok := v.seekKey(); ok; ok = v.it.Next() {
-		h, value, rev, err := v.version(key)
+		_, rev, err := parseDataKey(v.it.Key())
 		if err != nil {
 			return err
+		}
+		h, value, err := v.readRow(key, rev, keyOnly)
+		if err != nil {
+			return fmt.Errorf("a key at revision %d: %w", rev, err)
 		}
 		if !each(rev, h, value) {
 			return nil
