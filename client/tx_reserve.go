@@ -39,7 +39,9 @@ type reserver struct {
 	took      time.Duration // the last call of the function
 	wanted    []wantedKeys  // oldest first
 	sent      []shard.Command
-	obstacle  error // why the last attempt has lacked a reservation, or nil
+	heldSince time.Time     // when this attempt got its first reservation; zero: it has none
+	heldFor   time.Duration // from then to the conflict, in the last attempt that had one
+	obstacle  error         // why the last attempt has lacked a reservation, or nil
 }
 
 // wantedKeys are those of a conflict. All are full keys.
@@ -55,6 +57,9 @@ func (r *reserver) noteConflict(tx *Tx, x *conflict) {
 		return
 	}
 	r.conflicts++
+	if !r.heldSince.IsZero() {
+		r.heldFor = time.Since(r.heldSince)
+	}
 	if r.asked = r.asked || tx.reserves; !r.asked || x.key == nil {
 		return
 	}
@@ -76,6 +81,7 @@ func (r *reserver) noteConflict(tx *Tx, x *conflict) {
 // reserve is called just before an attempt begins.
 func (r *reserver) reserve(next *Tx) {
 	c := next.c
+	r.heldSince = time.Time{}
 	switch {
 	case !r.asked || r.conflicts < conflictsBeforeReserving:
 		return
@@ -92,6 +98,8 @@ func (r *reserver) reserve(next *Tx) {
 	for i := range r.wanted {
 		if err := r.request(next, &r.wanted[i], id); err != nil {
 			obstacle = err
+		} else if r.heldSince.IsZero() {
+			r.heldSince = time.Now()
 		}
 	}
 	if next.ctx.Err() == nil {
@@ -156,6 +164,9 @@ func (r *reserver) advise(err error) error {
 		err = fmt.Errorf("%w; to make other writers of the key wait, call Tx.ReserveOnConflict", failed.Err)
 	case r.obstacle != nil:
 		err = fmt.Errorf("%w; Tx.ReserveOnConflict could not reserve a key: %v", failed.Err, r.obstacle)
+	case r.heldFor >= shard.ReservationTimeMax:
+		err = fmt.Errorf("%w; the function and its commit take %v, and a reservation lasts only %v; make the function shorter",
+			failed.Err, r.heldFor.Round(time.Millisecond), shard.ReservationTimeMax)
 	default:
 		return err
 	}

@@ -132,6 +132,8 @@ func TestStarvingTransactSaysWhatHelps(t *testing.T) {
 		{alice, root, "app/k", func(*client.Tx) {}, "call Tx.ReserveOnConflict"},
 		{alice, root, "readable", (*client.Tx).ReserveOnConflict, `no permission to write key "readable"`},
 		{alice, root, "app/k", slow, "make the function shorter"},
+		// The put within the third attempt waits until that attempt's reservation has lapsed.
+		{alice, root, "app/k", (*client.Tx).ReserveOnConflict, "the function and its commit take"},
 		{old, old, "app/k", (*client.Tx).ReserveOnConflict, "kiloraft upgrade finalize"},
 	} {
 		_, err := x.c.Transact(ctx, func(tx *client.Tx) error {

@@ -166,46 +166,57 @@ func (q *blockedQueue) holdLocked(x *keyReservation) {
 	q.reservations = append(q.reservations, x)
 	q.hasReservations.Store(true)
 	s.cfg.Env.AfterFunc(shard.ReservationTimeMax, s.timerQueue, func() {
-		q.changeReservations(func() { q.endLocked(x) })
+		q.changeReservations(func() bool { return q.endLocked(x) })
 	})
 }
 
 // endLocked ends a reservation that is held. A waiter may need an unavailable shard, so the drain has a limit.
-func (q *blockedQueue) endLocked(x *keyReservation) {
+func (q *blockedQueue) endLocked(x *keyReservation) (wasHeld bool) {
 	if x.state != reservationHeld {
-		return
+		return false
 	}
 	if x.waiters == 0 {
 		x.state = reservationGone
-		return
+		return true
 	}
 	x.state = reservationDraining
 	s := q.r.store
-	s.cfg.Env.AfterFunc(s.drainTimeMax(), s.timerQueue, func() {
-		q.changeReservations(func() { x.state = reservationGone })
-	})
+	s.cfg.Env.AfterFunc(s.drainTimeMax(), s.timerQueue, func() { q.drop(x) })
+	return true
 }
 
 // cancelReservation ends the reservations with an ID, also those whose requests still wait.
 func (q *blockedQueue) cancelReservation(id shard.ReservationID) {
-	q.changeReservations(func() {
+	q.changeReservations(func() (changed bool) {
 		for _, x := range q.reservations {
 			if x.id == id {
-				q.endLocked(x)
+				changed = q.endLocked(x) || changed
 			}
 		}
 		for _, w := range q.writes {
 			if x := w.reserves; x != nil && x.id == id && x.state == reservationRequested {
-				x.state = reservationGone
+				x.state, changed = reservationGone, true
 			}
 		}
+		return changed
 	})
 }
 
-// changeReservations calls change under the lock, and lets all that wait look again.
-func (q *blockedQueue) changeReservations(change func()) {
+// drop ends the drain of a reservation.
+func (q *blockedQueue) drop(x *keyReservation) {
+	q.changeReservations(func() (changed bool) {
+		changed, x.state = x.state != reservationGone, reservationGone
+		return changed
+	})
+}
+
+// changeReservations calls change under the lock. If that has changed one, all that wait look again.
+func (q *blockedQueue) changeReservations(change func() (changed bool)) {
 	q.mu.Lock()
-	change()
+	if !change() {
+		q.mu.Unlock()
+		return
+	}
 	q.reservations = slices.DeleteFunc(q.reservations, func(x *keyReservation) bool { return x.state == reservationGone })
 	q.hasReservations.Store(len(q.reservations) > 0)
 	q.mu.Unlock()
@@ -251,6 +262,6 @@ func (w *write) leaveReservation() {
 	drained := x.waiters == 0 && x.state == reservationDraining
 	q.mu.Unlock()
 	if drained {
-		q.changeReservations(func() { x.state = reservationGone })
+		q.drop(x)
 	}
 }

@@ -98,7 +98,11 @@ func TestReservationHoldsUpOnlyYoungerWritesOfItsKeys(t *testing.T) {
 	if s := h.store.Stats(); s.Reservations != 1 || s.ReservationWaits != uint64(len(waiting)) {
 		t.Errorf("%d reservations, and %d waits", s.Reservations, s.ReservationWaits)
 	}
+	blocked := h.store.Stats().BlockedWrites
 	h.passes(cancelled(reserveKey(49, "g"))) // of another transaction
+	if again := h.store.Stats().BlockedWrites - blocked; again > 0 {
+		t.Errorf("the end of an unknown reservation has made %d writes try again", again)
+	}
 	for _, a := range waiting {
 		a.pending(t)
 	}
