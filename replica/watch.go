@@ -138,7 +138,9 @@ func (x *feedSource) Start(f *feed.Feed) {
 			x.Stop()
 			return
 		}
-		x.confirmed = x.r.closureRevision(x.target.EpochVersion) // in a quiet cluster that spares the first question
+		// In a quiet cluster the closure spares the first question. One from an earlier leader may be above what this
+		// node knows (revision_floor.go).
+		x.confirmed = min(x.r.closureRevision(x.target.EpochVersion), x.r.store.NewestRevision())
 		x.publish()
 	}, f.End)
 }

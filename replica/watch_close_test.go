@@ -86,6 +86,22 @@ func TestIdleShardIsClosedWithoutATurnOrTheOracle(t *testing.T) {
 	}
 }
 
+// As a follower the replica has got a closure at revision 20. It leads now, and its node knows only revision 9.
+func TestNewFeedBeginsWithTheKnownPartOfAnEarlierClosure(t *testing.T) {
+	h := newTransactionTest(t)
+	h.store.learnRevision(9)
+	h.groups[0].replica().closure.Store(&closure{revision: 20, epochVersion: target(7).EpochVersion})
+	var closed shard.Revision
+	watch := shard.Command{Kind: shard.KindWatch, Start: []byte("\x02b"), End: []byte("\x02f"), Revision: 9,
+		Watch: shard.WatchConfirmsStart, Bytes: shard.WatchCreditMax}
+	h.stream(1).Execute(request(target(7), watch), func(p shard.Response) { closed = p.Result.Revision })
+	h.env.Drain()
+	h.groups[0].runTurns()
+	if h.env.Drain(); closed != 9 {
+		t.Errorf("closed up to %d", closed)
+	}
+}
+
 func TestClientCannotCloseAFutureRevision(t *testing.T) {
 	w := newIdleWatch(t, false)
 	if w.ask(9); w.closed != 9 || len(w.group.reads) != 0 {
