@@ -119,7 +119,13 @@ func TestRecoverLostMajority(t *testing.T) {
 	c.mustHaveKeys(keys)
 	c.mustRun(nil, "kv", "put", "after", "recovery")
 
-	returned := newProcess(t, "node 2 with its old store", oldStore, []string{freePorts(t, 1)[0], ""}, "--insecure", "--join", survivor.Address)
+	// It returns with a key, so the copy that it sets aside is encrypted.
+	keyFile := filepath.Join(c.Dir, "store.key")
+	if err := os.WriteFile(keyFile, []byte(strings.Repeat("5a", 32)+"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	returned := newProcess(t, "node 2 with its old store", oldStore, []string{freePorts(t, 1)[0], ""}, "--insecure",
+		"--join", survivor.Address, "--store-key-file", keyFile)
 	returned.start()
 	t.Cleanup(returned.Kill)
 	c.waitFor(time.Minute, "the returned node has removed its old replicas", func() bool {
@@ -130,7 +136,9 @@ func TestRecoverLostMajority(t *testing.T) {
 	// What the recovery had given up is written back.
 	expectFailure(t, c.run("kv", "get", "newer"), 3)
 	copies := filepath.Join(oldStore, "set-aside")
-	expectFailure(t, c.run("start", "--insecure", "--store", filepath.Join(copies, "1"), "--listen", freePorts(t, 1)[0], "--http", ""), 1, "copy of a store")
+	expectFailure(t, c.run("start", "--insecure", "--store", filepath.Join(copies, "1"), "--store-key-file", keyFile,
+		"--listen", freePorts(t, 1)[0], "--http", ""), 1, "copy of a store")
+	expectFailure(t, c.run("debug", "restore", "--store", filepath.Join(copies, "1"), "--yes"), 1, "--store-key-file")
 	for _, dryRun := range []bool{true, false} {
 		var restored struct {
 			Compared uint64
@@ -139,7 +147,7 @@ func TestRecoverLostMajority(t *testing.T) {
 				Restored bool
 			}
 		}
-		c.mustRun(&restored, "debug", "restore", "--store", filepath.Join(copies, "1"), "--yes",
+		c.mustRun(&restored, "debug", "restore", "--store", filepath.Join(copies, "1"), "--store-key-file", keyFile, "--yes",
 			fmt.Sprintf("--dry-run=%v", dryRun))
 		if restored.Compared != keys+1 || len(restored.Newer) != 1 || restored.Newer[0].Key != "newer" || restored.Newer[0].Restored == dryRun {
 			t.Errorf("%+v", restored)
