@@ -23,6 +23,7 @@ type cluster struct {
 	*localcluster.Cluster[*node]
 	web   *http.Client
 	token string // for etcd's API
+	entry int    // the index of the node that gets the calls of etcd's API
 }
 
 type node struct {
@@ -98,13 +99,13 @@ func (c *cluster) run(t *testing.T, args ...string) string {
 // message is a request of etcd's API. A []byte becomes base64.
 type message = map[string]any
 
-// post calls etcd's API on the first node.
+// post calls etcd's API.
 func (c *cluster) post(ctx context.Context, path string, request message) (response message, err error) {
 	body, err := json.Marshal(request)
 	if err != nil {
 		return nil, err
 	}
-	q, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+c.Nodes[0].Address+"/v3/"+path, bytes.NewReader(body))
+	q, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+c.Nodes[c.entry].Address+"/v3/"+path, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
@@ -135,6 +136,16 @@ func (c *cluster) call(t *testing.T, path string, request message) message {
 // as returns the cluster for the calls of a user.
 func (c *cluster) as(t *testing.T, user, password string) *cluster {
 	return &cluster{Cluster: c.Cluster, web: c.web, token: c.call(t, "auth/authenticate", message{"name": user, "password": password})["token"].(string)}
+}
+
+// atLeaderOf returns the cluster for calls that reach a shard's leader. A follower may answer a read itself.
+func (c *cluster) atLeaderOf(t *testing.T, shardID string) *cluster {
+	t.Helper()
+	var shard struct{ Leader int }
+	if text := c.run(t, "shard", "show", shardID, "-o", "json"); json.Unmarshal([]byte(text), &shard) != nil || shard.Leader == 0 {
+		t.Fatalf("no leader in %s", text)
+	}
+	return &cluster{Cluster: c.Cluster, web: c.web, token: c.token, entry: shard.Leader - 1}
 }
 
 // repeat makes a request again and again, with a pause, until the test ends or the result is called.

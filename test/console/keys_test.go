@@ -82,10 +82,11 @@ func (s *suite) hostileTraffic(t *testing.T) {
 	b.inspectBoth("hostile-changes")
 
 	s.put(t, key, "small")
-	stop := s.repeat(t, 10*time.Millisecond, "kv/range", message{"key": []byte(key)})
+	id := s.shardOf(t, escaped(prefix))
+	stop := s.atLeaderOf(t, id).repeat(t, 10*time.Millisecond, "kv/range", message{"key": []byte(key)})
 	for name, c := range map[string]struct{ route, link, says string }{
 		"heatmap": {"heatmap?seconds=60", ".heat-label.hot[title*=injected]", "(its first 127 bytes)"},
-		"shard":   {"shards/" + s.shardOf(t, escaped(prefix)), "[aria-label='Hot keys'] a", "(its first 511 bytes)"},
+		"shard":   {"shards/" + id, "[aria-label='Hot keys'] a", "(its first 511 bytes)"},
 	} {
 		b.visit(c.route)
 		b.awaitText(c.says)

@@ -293,11 +293,11 @@ func (s *suite) secondClickKeepsTheTree(t *testing.T) {
 
 // hotKeysAddUp ends a load. The shard's rate then falls faster than the samples forget the keys.
 func (s *suite) hotKeysAddUp(t *testing.T) {
-	b := s.openTab(t, desktop)
-	b.open(s.console() + "#/shards/" + s.shardOf(t, "hot/a"))
+	b, id := s.openTab(t, desktop), s.shardOf(t, "hot/a")
+	b.open(s.console() + "#/shards/" + id)
 	var stops []func()
 	for _, key := range []string{"hot/a", "hot/b"} {
-		stops = append(stops, s.repeat(t, 5*time.Millisecond, "kv/range", message{"key": []byte(key)}))
+		stops = append(stops, s.atLeaderOf(t, id).repeat(t, 5*time.Millisecond, "kv/range", message{"key": []byte(key)}))
 	}
 	// An answer of the node is drawn at once, so the figures are of one moment.
 	const figures = `(() => {

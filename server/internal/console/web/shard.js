@@ -56,7 +56,7 @@ function summary(shard) {
     !meta && ['End', bound(shard, 'end', 256)],
     shard.pin && ['Pin', [h('a', { href: href('pins') }, keyText(fromBase64(shard.pin.prefix))), ` is pinned to ${pinnedTo(shard.pin)}`]],
     ['Size', meta ? size(shard.bytes) : [`about ${size(shard.bytes)} in `, h('a', { href: keysOf(shard) }, plural(shard.keys, 'key'))]],
-    leader && ['Reads', rate(leader.reads_per_second)],
+    leader && ['Reads', [rate(leader.reads_per_second), h('span.muted', ' at the leader')]],
     leader && ['Writes', [rate(leader.writes_per_second), h('span.muted', ` with ${size(leader.bytes_written_per_second)}/s`)]],
     ['Revision', count(shard.revision)],
     ['Epoch', [`${count(epoch.version)}.${count(epoch.conf_version)}`, shard.term && h('span.muted', ` in term ${count(shard.term)}`)]],
@@ -92,7 +92,7 @@ function hotKeys(shard) {
   return table({
     label: 'Hot keys',
     items: leader?.hot_keys ?? [],
-    empty: !leader ? 'Hot keys are unavailable while the shard has no leader.' : all < sampledRateMin ? `Keys are sampled only when the shard serves at least ${sampledRateMin} requests per second.`
+    empty: !leader ? 'Hot keys are unavailable while the shard has no leader.' : all < sampledRateMin ? `Keys are sampled only when the leader serves at least ${sampledRateMin} requests per second.`
       : 'No hot keys found. Sampling takes a few seconds and excludes scans and multi-key batches.',
     columns: [
       { title: 'Key', cell: (hot) => link(userKey(hot.key)) },
