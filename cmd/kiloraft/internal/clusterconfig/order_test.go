@@ -315,13 +315,18 @@ func TestNarrowerAccessCutsNobodyOff(t *testing.T) {
 	}
 }
 
+// numberedList returns a file whose only section has count entries. They are numbered from first on.
+func numberedList(section, entry string, first, count int) string {
+	var b strings.Builder
+	for i := range count {
+		fmt.Fprintf(&b, "- "+entry+"\n", first+i)
+	}
+	return section + ":\n" + b.String()
+}
+
 func TestPinIsSwappedInAFullCluster(t *testing.T) {
 	file := func(first int) string {
-		var b strings.Builder
-		for i := range pins.CountMax {
-			fmt.Fprintf(&b, "- {prefix: p%d/, nodes: [1, 2, 3]}\n", first+i)
-		}
-		return "pins:\n" + b.String()
+		return numberedList("pins", "{prefix: p%d/, nodes: [1, 2, 3]}", first, pins.CountMax)
 	}
 	s := stateOf(t, file(0))
 	plan, err := planOf(s, file(1), Options{Prune: true})
@@ -333,13 +338,7 @@ func TestPinIsSwappedInAFullCluster(t *testing.T) {
 }
 
 func TestAFullClusterMakesRoom(t *testing.T) {
-	file := func(first int) string {
-		var b strings.Builder
-		for i := range limits.CountMax {
-			fmt.Fprintf(&b, "- {user: u%d, rate: 1}\n", first+i)
-		}
-		return "limits:\n" + b.String()
-	}
+	file := func(first int) string { return numberedList("limits", "{user: u%d, rate: 1}", first, limits.CountMax) }
 	s := stateOf(t, file(0))
 	if _, err := planOf(s, file(2), Options{}); err == nil || !strings.Contains(err.Error(), "--prune") {
 		t.Errorf("without --prune: %v", err)
