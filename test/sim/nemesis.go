@@ -126,6 +126,7 @@ func (n *Nemesis) Stop() {
 		n.endUpgrade()
 	}
 	n.cluster.net.faults = NetworkFaults{}
+	n.cluster.net.eventsRefusedPerMille = 0 // each refusal makes a subscription begin its revision again
 	n.cluster.net.Heal()
 	n.cluster.stalledUntil = nil
 	for _, node := range n.cluster.nodes {
