@@ -77,6 +77,18 @@ func TestManyOverlappingWrites(t *testing.T) {
 	verdict(t, h.Check(time.Minute), "")
 }
 
+// A read that found nothing belongs before a put that was called earlier. Many reads of that put overlap it.
+func TestManyOverlappingReads(t *testing.T) {
+	ops := []Op{put("a", "1", 1, 1, 300), get("a", "", 0, 100, 200)}
+	for i := range int64(40) {
+		ops = append(ops, get("a", "1", 1, 2+i, 201+i))
+	}
+	verdict(t, historyOf(ops...).Check(time.Minute), "")
+	early, late := get("a", "1", 1, 50, 60), get("a", "1", 1, 402, 403)
+	verdict(t, historyOf(append(ops, early)...).Check(time.Minute), "not linearizable (Illegal)")
+	verdict(t, historyOf(append(ops, del("a", 2, 400, 401), late)...).Check(time.Minute), "no interval is left")
+}
+
 func TestClassify(t *testing.T) {
 	for _, c := range []struct {
 		err  error

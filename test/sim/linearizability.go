@@ -40,6 +40,7 @@ func checkKey(key string, ops []*Op, revs map[keyValue]shard.Revision, timeout t
 		}
 		history = append(history, porcupine.Operation{ClientId: o.Client, Input: o, Output: opRevisions{own: rev}, Call: o.Call, Return: ret})
 	}
+	history = withoutImpliedReads(history)
 	if err := narrowIntervals(history); err != nil {
 		return fmt.Errorf("the history of key %q is not linearizable: %w%s", key, err, formatOps(ops))
 	}
@@ -84,6 +85,38 @@ var registerModel = porcupine.Model{
 type opRevisions struct {
 	own      shard.Revision // 0: unknown, or nothing was found
 	replaced shard.Revision // revision that a write replaces; 0: it is the first one
+}
+
+// withoutImpliedReads keeps two reads of each version: the one that returned first, and the one that was called last.
+//
+// A key holds a version during one interval. If the two reads fit, the interval has begun before any read of the version
+// returned, and ends after every one was called. So the other reads fit too, and the result does not change. With 20
+// overlapping reads, the search would otherwise try a million subsets before it reconsiders an earlier choice.
+func withoutImpliedReads(history []porcupine.Operation) []porcupine.Operation {
+	type ends struct{ firstReturn, lastCall porcupine.Operation }
+	versionOf := func(o *porcupine.Operation) (v register, isRead bool) {
+		op := o.Input.(*Op)
+		return register{value: op.Value, rev: revisionOf(o)}, op.Kind == shard.KindGet && op.Found && len(op.Compares) == 0
+	}
+	needed := map[register]*ends{}
+	for _, o := range history {
+		switch v, isRead := versionOf(&o); {
+		case !isRead:
+		case needed[v] == nil:
+			needed[v] = &ends{o, o}
+		default:
+			if o.Return < needed[v].firstReturn.Return {
+				needed[v].firstReturn = o
+			}
+			if o.Call > needed[v].lastCall.Call {
+				needed[v].lastCall = o
+			}
+		}
+	}
+	return slices.DeleteFunc(history, func(o porcupine.Operation) bool {
+		v, isRead := versionOf(&o)
+		return isRead && o.Input != needed[v].firstReturn.Input && o.Input != needed[v].lastCall.Input
+	})
 }
 
 // narrowIntervals shortens the interval in which each operation on a key can have taken effect,
