@@ -21,10 +21,11 @@
 //
 // # Packages
 //
-//	kiloraftpb   the generated messages and services of kiloraft.proto
-//	standbypb    the service that `kiloraft standby` calls, and the standby's record
-//	describe     puts the state of a cluster into words, for the CLI, the doctor and the console
-//	redact       takes keys out of the messages that describe a cluster
+//	kiloraftpb      the generated messages and services of kiloraft.proto
+//	standbypb       the service that `kiloraft standby` calls, and the standby's record
+//	concurrencypb   etcd's Lock and Election services
+//	describe        puts the state of a cluster into words, for the CLI, the doctor and the console
+//	redact          takes keys out of the messages that describe a cluster
 package api
 
 //go:generate go run -C ../tools ./protogen api/kiloraft.proto

@@ -1,4 +1,4 @@
-// Package etcd reads and writes etcd's flags and files. etcd's API is in server/etcdapi, and the ways to move etcd's
+// Package etcd reads and writes etcd's flags and files. etcd's API is in etcdapi, and the ways to move etcd's
 // data into a cluster are in migrate. Its code is in these packages:
 //
 //	member         the configuration of a node that runs as a member, with etcd's flags

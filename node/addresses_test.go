@@ -7,10 +7,10 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/kiloraft/kiloraft/meta/catalog"
 	"github.com/kiloraft/kiloraft/network/links"
 	"github.com/kiloraft/kiloraft/node/internal/storetest"
 	"github.com/kiloraft/kiloraft/node/peers"
-	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/router/routertest"
 	"github.com/kiloraft/kiloraft/shard"

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/api/describe"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 	"github.com/kiloraft/kiloraft/node/internal/storetest"
 	"github.com/kiloraft/kiloraft/placement"
-	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/placement/driver"
 	"github.com/kiloraft/kiloraft/replica"
 	"github.com/kiloraft/kiloraft/replica/replicatest"

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/access/limits"
-	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 )
 
 // limitsWaitersMax bounds the calls of Refresh that wait.

@@ -4,7 +4,7 @@ import (
 	"cmp"
 
 	"github.com/kiloraft/kiloraft/access/limits"
-	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

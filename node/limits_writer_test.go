@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/access/limits"
-	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	etcdmember "github.com/kiloraft/kiloraft/etcd/member"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 	"github.com/kiloraft/kiloraft/network/retry"
-	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"

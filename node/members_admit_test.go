@@ -3,7 +3,7 @@ package node
 import (
 	"testing"
 
-	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 )
 
 func TestWhoReplacesADecommissionedMember(t *testing.T) {

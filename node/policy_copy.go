@@ -14,7 +14,7 @@ package node
 // availability. Therefore switching it on needs every node, and a node syncs its copy before it answers.
 //
 // The policy also has the revoked certificates. These depend on no lease, only on what the node has heard of
-// (server/internal/authn/revoked.go).
+// (rpc/authn/revoked.go).
 //
 // A change asks only members. So a read makes a copy valid only if the node was a member before the read began:
 //
@@ -36,8 +36,8 @@ import (
 
 	"github.com/kiloraft/kiloraft/access/auth"
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 	"github.com/kiloraft/kiloraft/node/incident"
-	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/policyseq"
 )

@@ -12,7 +12,7 @@ import (
 	"errors"
 
 	"github.com/kiloraft/kiloraft/access/auth"
-	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/policyseq"
 )

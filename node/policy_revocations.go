@@ -2,7 +2,7 @@ package node
 
 import (
 	"github.com/kiloraft/kiloraft/access/revocation"
-	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 )
 
 // Revocations returns the revoked certificates in the node's copy, however old that is, and a sequence number up to

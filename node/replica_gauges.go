@@ -3,7 +3,7 @@ package node
 import (
 	"errors"
 
-	"github.com/kiloraft/kiloraft/placement"
+	"github.com/kiloraft/kiloraft/meta"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -46,7 +46,7 @@ func appendAnsweringVoters(nodes []shard.NodeID, d *shard.Descriptor, leader *ra
 // votersWanted returns the number of voters below which a shard is under-replicated.
 func (n *Node) votersWanted() int {
 	factor := max(n.maintenance.settings.replication().ReplicationFactor, n.members.replicas())
-	return max(placement.ReplicationFactor, min(factor, len(n.addresses.Nodes())))
+	return max(meta.ReplicationFactor, min(factor, len(n.addresses.Nodes())))
 }
 
 func (n *Node) replicaGauges() []Gauge {

@@ -7,9 +7,9 @@ import (
 
 	etcdmember "github.com/kiloraft/kiloraft/etcd/member"
 	"github.com/kiloraft/kiloraft/internal/env/envtest"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 	"github.com/kiloraft/kiloraft/node/internal/storetest"
 	"github.com/kiloraft/kiloraft/node/join"
-	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

@@ -8,8 +8,9 @@ import (
 
 	"github.com/kiloraft/kiloraft/access/overload"
 	"github.com/kiloraft/kiloraft/internal/loglevel"
+	"github.com/kiloraft/kiloraft/meta"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 	"github.com/kiloraft/kiloraft/placement"
-	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/placement/driver"
 	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
 	"github.com/kiloraft/kiloraft/replica"
@@ -167,7 +168,7 @@ func newSettings(parts tunables, list func(func([]catalog.SettingValue, error)),
 }
 
 func (s *settings) setLeaders(policy string) {
-	s.placement.Tune(func(t *driver.Tuning) { t.Leaders = placement.LeaderPolicy(policy) })
+	s.placement.Tune(func(t *driver.Tuning) { t.Leaders = meta.LeaderPolicy(policy) })
 }
 
 // SlowRequests returns the value of log.slow_requests, and whether an operator has set it. It does not block.

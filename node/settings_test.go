@@ -11,7 +11,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/access/overload"
 	"github.com/kiloraft/kiloraft/internal/loglevel"
-	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 	"github.com/kiloraft/kiloraft/placement/driver"
 	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
 )

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/api/standbypb"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 	"github.com/kiloraft/kiloraft/node/standbykeeper"
-	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/placement/driver"
 	"github.com/kiloraft/kiloraft/replica/revision"
 	"github.com/kiloraft/kiloraft/shard"

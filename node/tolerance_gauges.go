@@ -4,9 +4,10 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/kiloraft/kiloraft/meta"
+	"github.com/kiloraft/kiloraft/meta/pins"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/exposure"
-	"github.com/kiloraft/kiloraft/placement/pins"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -41,7 +42,7 @@ func (n *Node) newTolerance(factor int) *tolerance {
 	t.tiers = exposure.NewTiers(nodes)
 	t.pins = n.maintenance.pins.Load()
 	for _, pin := range t.pins.All() {
-		outside := func(n exposure.Node) bool { return !placement.InLocality(n.Locality, pin.Locality) }
+		outside := func(n exposure.Node) bool { return !meta.InLocality(n.Locality, pin.Locality) }
 		inside := len(slices.DeleteFunc(slices.Clone(nodes), outside))
 		t.pinFactors = append(t.pinFactors, placement.PinnedFactor(pin, factor, inside))
 	}

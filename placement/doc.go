@@ -132,11 +132,7 @@
 //
 // # Packages
 //
-//	driver          carries out the steps, on the leader of the meta shard
-//	catalog         reads and writes the records of the meta shard
-//	pins            the pins of prefixes to nodes, and their encoding
-//	successor       ranks the voters that could lead a shard
-//	exposure        finds the zone or region without which a shard has no majority
-//	crossing        samples of the transactions that cross shard boundaries, and the record of postponed splits
-//	internal/fake   a meta shard in memory, for tests
+//	driver      carries out the steps, on the leader of the meta shard
+//	successor   ranks the voters that could lead a shard
+//	exposure    finds the zone or region without which a shard has no majority
 package placement

@@ -6,7 +6,8 @@ import (
 	"slices"
 
 	"github.com/kiloraft/kiloraft/internal/words"
-	"github.com/kiloraft/kiloraft/placement/pins"
+	"github.com/kiloraft/kiloraft/meta"
+	"github.com/kiloraft/kiloraft/meta/pins"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -235,7 +236,7 @@ func (p *Plan) pinRefusal(pin *pins.Pin, voters int) string {
 	case len(hosts) < voters:
 		why := fmt.Sprintf("its shards have %d replicas, each on a node of its own, and the pin has only %s",
 			voters, words.PlainPlural(len(hosts), "node"))
-		if pin.Locality != "" && !pin.AcceptLowerTolerance && len(hosts) >= ReplicationFactor {
+		if pin.Locality != "" && !pin.AcceptLowerTolerance && len(hosts) >= meta.ReplicationFactor {
 			why += acceptText
 		}
 		return why

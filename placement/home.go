@@ -1,9 +1,9 @@
 package placement
 
 import (
-	"slices"
 	"time"
 
+	"github.com/kiloraft/kiloraft/meta"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -24,18 +24,6 @@ const (
 	homeNearerTime = 10 * time.Minute
 )
 
-// Home is where leaders are to be. The zero value is that of a cluster without a home.
-type Home struct {
-	Nodes  []shard.NodeID // in order; never modified
-	Policy LeaderPolicy   // by which it was chosen
-	Rank   int            // the index of its locality in Policy; for a site, the number of localities
-}
-
-// Equal reports whether two homes are the same.
-func (h Home) Equal(other Home) bool {
-	return h.Policy == other.Policy && h.Rank == other.Rank && slices.Equal(h.Nodes, other.Nodes)
-}
-
 // HomeChooser decides where the home is. It remembers how long there has been a reason to replace it.
 type HomeChooser struct {
 	reason homeReason
@@ -49,16 +37,16 @@ type homeReason struct {
 }
 
 // Choose returns the home that follows the stored one.
-func (c *HomeChooser) Choose(stored Home, policy LeaderPolicy, t *Topology, now time.Duration) Home {
-	if policy == LeadersAny {
-		return Home{}
+func (c *HomeChooser) Choose(stored meta.Home, policy meta.LeaderPolicy, t *Topology, now time.Duration) meta.Home {
+	if policy == meta.LeadersAny {
+		return meta.Home{}
 	}
 	listed := policy.Localities()
 	best := t.bestHome(policy, listed)
 	if stored.Policy != policy || stored.Rank > len(listed) {
 		*c = HomeChooser{}
 		if best.Rank == len(listed) && (best.Nodes == nil || t.allLiveIn(best.Nodes)) {
-			return Home{} // a cluster with one site stores nothing
+			return meta.Home{} // a cluster with one site stores nothing
 		}
 		return best
 	}
@@ -88,11 +76,11 @@ func (c *HomeChooser) Choose(stored Home, policy LeaderPolicy, t *Topology, now 
 }
 
 // bestHome returns the home that a cluster without one gets. It has no nodes if that cannot be decided now.
-func (t *Topology) bestHome(policy LeaderPolicy, listed []shard.Locality) Home {
+func (t *Topology) bestHome(policy meta.LeaderPolicy, listed []shard.Locality) meta.Home {
 	for rank, locality := range listed {
 		if nodes := t.inLocality(locality); t.mayLead(nodes) {
-			return Home{Nodes: nodes, Policy: policy, Rank: rank}
+			return meta.Home{Nodes: nodes, Policy: policy, Rank: rank}
 		}
 	}
-	return Home{Nodes: t.nearestSite(), Policy: policy, Rank: len(listed)}
+	return meta.Home{Nodes: t.nearestSite(), Policy: policy, Rank: len(listed)}
 }

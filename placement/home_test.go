@@ -2,10 +2,10 @@ package placement
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/meta"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -14,14 +14,14 @@ type homeTest struct {
 	t         *testing.T
 	topology  Topology
 	positions []int // in milliseconds, by index of node
-	policy    LeaderPolicy
+	policy    meta.LeaderPolicy
 	chooser   HomeChooser
-	home      Home
+	home      meta.Home
 	now       time.Duration
 }
 
 // newHomeTest returns live nodes. Node 1 leads the meta shard, and each node's region is its position.
-func newHomeTest(t *testing.T, policy LeaderPolicy, positions ...int) *homeTest {
+func newHomeTest(t *testing.T, policy meta.LeaderPolicy, positions ...int) *homeTest {
 	h := &homeTest{t: t, policy: policy}
 	h.topology = Topology{Oracle: 1, RoundTrip: func(a, b shard.NodeID) time.Duration {
 		apart := h.positions[a-1] - h.positions[b-1]
@@ -54,17 +54,17 @@ func (h *homeTest) stays(d time.Duration, want string) {
 
 func TestFirstHome(t *testing.T) {
 	for _, c := range []struct {
-		policy    LeaderPolicy
+		policy    meta.LeaderPolicy
 		positions []int
 		want      string
 	}{
-		{LeadersAuto, []int{0, 2, 4, 7}, "[]"},
-		{LeadersAuto, []int{0, 80, 160}, "[1]"},
-		{LeadersAuto, []int{0, 80, 140}, "[1]"},
-		{LeadersAuto, []int{0, 80, 100}, "[2]"},
-		{LeadersAuto, []int{0, 80, 81}, "[2 3]"},
-		{LeadersAuto, []int{0, 1, 80, 81, 100}, "[3 4]"},
-		{LeadersAny, []int{0, 80, 100}, "[]"},
+		{meta.LeadersAuto, []int{0, 2, 4, 7}, "[]"},
+		{meta.LeadersAuto, []int{0, 80, 160}, "[1]"},
+		{meta.LeadersAuto, []int{0, 80, 140}, "[1]"},
+		{meta.LeadersAuto, []int{0, 80, 100}, "[2]"},
+		{meta.LeadersAuto, []int{0, 80, 81}, "[2 3]"},
+		{meta.LeadersAuto, []int{0, 1, 80, 81, 100}, "[3 4]"},
+		{meta.LeadersAny, []int{0, 80, 100}, "[]"},
 		{"region=7 region=100 region=0", []int{0, 80, 100}, "[3]"},
 		{"cloud=a,region=2", []int{0, 2, 2}, "[2 3]"},
 		{"region=7", []int{0, 80, 100}, "[2]"},
@@ -76,7 +76,7 @@ func TestFirstHome(t *testing.T) {
 }
 
 func TestHomeIgnoresElectionsAndShortSilence(t *testing.T) {
-	h := newHomeTest(t, LeadersAuto, 0, 80, 160)
+	h := newHomeTest(t, meta.LeadersAuto, 0, 80, 160)
 	for range 3 {
 		h.stays(time.Minute, "[1]")
 		h.topology.Oracle, h.node(1).Live = 2, false
@@ -91,7 +91,7 @@ func TestHomeIsReplacedIfNoNodeMayLead(t *testing.T) {
 		func(n *Node) { n.Slow = time.Second },
 		func(n *Node) { n.State = shard.Draining },
 	} {
-		h := newHomeTest(t, LeadersAuto, 0, 80, 160)
+		h := newHomeTest(t, meta.LeadersAuto, 0, 80, 160)
 		h.stays(time.Second, "[1]")
 		well := *h.node(1)
 		fail(h.node(1))
@@ -103,7 +103,7 @@ func TestHomeIsReplacedIfNoNodeMayLead(t *testing.T) {
 }
 
 func TestHomeMovesToASiteThatStaysNearer(t *testing.T) {
-	h := newHomeTest(t, LeadersAuto, 0, 80, 160)
+	h := newHomeTest(t, meta.LeadersAuto, 0, 80, 160)
 	for _, position := range []int{160, 100, 160, 100} {
 		h.positions[2] = position
 		h.stays(homeNearerTime, "[1]")
@@ -124,16 +124,16 @@ func TestANodeThatReturnsCountsAfterAMinute(t *testing.T) {
 	h.stays(time.Second, "[1]")
 	h.policy = "region=80"
 	h.stays(time.Second, "[2]")
-	h.policy = LeadersAny
+	h.policy = meta.LeadersAny
 	h.stays(time.Second, "[]")
 }
 
 func TestBusyNodesSeemNoFarther(t *testing.T) {
-	h := newHomeTest(t, LeadersAuto, 0, 10, 20)
+	h := newHomeTest(t, meta.LeadersAuto, 0, 10, 20)
 	h.node(2).Processors = Processors{Count: 2, Used: 2}
 	h.stays(2*homeNearerTime, "[]")
 
-	h = newHomeTest(t, LeadersAuto, 0, 1, 80)
+	h = newHomeTest(t, meta.LeadersAuto, 0, 1, 80)
 	h.stays(time.Second, "[1 2]")
 	h.positions[1], h.node(2).Processors = 10, Processors{Count: 2, Used: 2}
 	h.stays(2*homeNearerTime, "[1 2]")
@@ -142,20 +142,4 @@ func TestBusyNodesSeemNoFarther(t *testing.T) {
 	h.node(2).Processors, h.node(1).Live = Processors{}, false
 	h.positions = []int{0, 0, 80, 40}
 	h.stays(time.Second, "[1 2]")
-}
-
-func FuzzParseLeaderPolicy(f *testing.F) {
-	for _, text := range []string{"auto", " ANY", "region=eu,zone=a  region=us", "zone=a, zone=b", ""} {
-		f.Add(text)
-	}
-	f.Fuzz(func(t *testing.T, text string) {
-		policy, err := ParseLeaderPolicy(text)
-		if err != nil {
-			return
-		}
-		if again, err := ParseLeaderPolicy(string(policy)); again != policy || err != nil ||
-			len(policy.Localities()) > len(strings.Fields(text)) {
-			t.Fatalf("%q is %q, and that is %q, %v", text, policy, again, err)
-		}
-	})
 }

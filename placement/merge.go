@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/words"
-	"github.com/kiloraft/kiloraft/placement/crossing"
+	"github.com/kiloraft/kiloraft/meta/crossing"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

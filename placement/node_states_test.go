@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/meta"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
@@ -150,7 +151,7 @@ func (w *changingCluster) checkStep(s *Shard, st *Step) {
 			fail("removes a replica that is not a learner")
 		}
 	case JointChange:
-		demotedMax := len(st.Promoted) + max(0, voterCount(d)-ReplicationFactor)
+		demotedMax := len(st.Promoted) + max(0, voterCount(d)-meta.ReplicationFactor)
 		if s.Relocation != nil {
 			demotedMax = 1 // its replacement may be a voter already
 		}
@@ -225,7 +226,7 @@ func (w *changingCluster) checkSettled() error {
 	for _, s := range w.shards {
 		onCandidates, all := 0, 0
 		for _, r := range s.Descriptor.Replicas {
-			if r.Role == shard.Learner && candidates < ReplicationFactor {
+			if r.Role == shard.Learner && candidates < meta.ReplicationFactor {
 				continue // it waits for its node to serve
 			}
 			if r.Role != shard.Voter {
@@ -235,11 +236,11 @@ func (w *changingCluster) checkSettled() error {
 			if w.state[r.Node] == shard.Serving {
 				onCandidates++
 			}
-			if w.state[r.Node] == shard.Decommissioning && candidates >= ReplicationFactor {
+			if w.state[r.Node] == shard.Decommissioning && candidates >= meta.ReplicationFactor {
 				return fmt.Errorf("shard %d is still on node %d, which leaves: %+v", s.Descriptor.ID, r.Node, s.Descriptor.Replicas)
 			}
 		}
-		if all < min(ReplicationFactor, candidates) || s.Leader == 0 {
+		if all < min(meta.ReplicationFactor, candidates) || s.Leader == 0 {
 			return fmt.Errorf("shard %d led by %d has %d voters: %+v", s.Descriptor.ID, s.Leader, all, s.Descriptor.Replicas)
 		}
 		faster := slices.ContainsFunc(s.Descriptor.Replicas, func(r shard.Replica) bool {

@@ -4,7 +4,8 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/kiloraft/kiloraft/placement/pins"
+	"github.com/kiloraft/kiloraft/meta"
+	"github.com/kiloraft/kiloraft/meta/pins"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -120,7 +121,7 @@ func (p *Plan) newPinStats(pin *pins.Pin) *pinStats {
 	add := func(n *nodeStats) {
 		stats.nodes, stats.pulls[n.index] = append(stats.nodes, n), nodePull
 		if n.id == pin.Leader ||
-			(pin.LeaderLocality != "" && InLocality(p.localities.names[n.locality], pin.LeaderLocality)) {
+			(pin.LeaderLocality != "" && meta.InLocality(p.localities.names[n.locality], pin.LeaderLocality)) {
 			stats.leaders++
 			stats.pulls[n.index] = leaderPull
 		}
@@ -134,7 +135,7 @@ func (p *Plan) newPinStats(pin *pins.Pin) *pinStats {
 		}
 	}
 	for locality, name := range p.localities.names {
-		if pin.Locality == "" || !InLocality(name, pin.Locality) {
+		if pin.Locality == "" || !meta.InLocality(name, pin.Locality) {
 			continue
 		}
 		for _, n := range p.all {

@@ -4,7 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/kiloraft/kiloraft/placement/pins"
+	"github.com/kiloraft/kiloraft/meta"
+	"github.com/kiloraft/kiloraft/meta/pins"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -38,7 +39,7 @@ func IsBound(set *pins.Set, span shard.Span) bool { return BindingPin(set, span,
 // excludes reports whether the keys of a pin get no replica on a node. A node that the pin names is never excluded.
 func excludes(set *pins.Set, pin *pins.Pin, id shard.NodeID, locality shard.Locality) bool {
 	binding := set.Binding(pin)
-	return binding != nil && !slices.Contains(pin.Nodes, id) && !InLocality(locality, binding.Locality)
+	return binding != nil && !slices.Contains(pin.Nodes, id) && !meta.InLocality(locality, binding.Locality)
 }
 
 // ExclusionText returns why a pin of BindingPin keeps replicas off a node.
@@ -57,7 +58,7 @@ func PinnedFactor(pin *pins.Pin, factor, nodes int) int {
 	if pin.Locality == "" || !pin.AcceptLowerTolerance {
 		return factor
 	}
-	return min(factor, max(nodes, ReplicationFactor))
+	return min(factor, max(nodes, meta.ReplicationFactor))
 }
 
 // bind records which nodes a pin excludes.

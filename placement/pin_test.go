@@ -7,8 +7,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kiloraft/kiloraft/meta"
+	"github.com/kiloraft/kiloraft/meta/pins"
 	"github.com/kiloraft/kiloraft/placement/exposure"
-	"github.com/kiloraft/kiloraft/placement/pins"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
@@ -138,7 +139,7 @@ func TestPinsAreMetAsFarAsIsSafe(t *testing.T) {
 			for i, exposed := range w.exposedTiers() {
 				d := &w.shards[i].Descriptor
 				lessSafe := exposed&^before[i] != 0 || voterCount(d) < w.limits.ReplicationFactor
-				if (lessSafe && !lowering[w.pins.Of(d.Span)]) || voterCount(d) < ReplicationFactor {
+				if (lessSafe && !lowering[w.pins.Of(d.Span)]) || voterCount(d) < meta.ReplicationFactor {
 					t.Fatalf("seed %d: shard %d has become less safe: %v", seed, d.ID, d.Replicas)
 				}
 			}

@@ -6,6 +6,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/kiloraft/kiloraft/meta"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -189,7 +190,7 @@ func checkStep(t *rapid.T, v *View, s *Shard, st *Step) {
 				t.Fatalf("%v demotes the leader on node %d", st, s.Leader)
 			}
 		}
-		if s.Relocation == nil && after < min(before, ReplicationFactor) {
+		if s.Relocation == nil && after < min(before, meta.ReplicationFactor) {
 			t.Fatalf("%v leaves %d voters of %d", st, after, before)
 		}
 	}

@@ -1,15 +1,14 @@
 package placement
 
-import "github.com/kiloraft/kiloraft/shard"
-
-const (
-	// ReplicationFactor is the default number of voters of a shard (Limits.ReplicationFactor).
-	ReplicationFactor = 3
-	// MetaReplicationFactor is the least number of voters of the meta shard if at least five nodes
-	// serve. Without the meta shard nothing can be found or changed, so it tolerates more
-	// failures. It has three if only these survive the loss of any zone or region.
-	MetaReplicationFactor = 5
+import (
+	"github.com/kiloraft/kiloraft/meta"
+	"github.com/kiloraft/kiloraft/shard"
 )
+
+// MetaReplicationFactor is the least number of voters of the meta shard if at least five nodes
+// serve. Without the meta shard nothing can be found or changed, so it tolerates more
+// failures. It has three if only these survive the loss of any zone or region.
+const MetaReplicationFactor = 5
 
 // VotersWanted is Limits.VotersWanted with the default replication factor.
 func VotersWanted(id shard.ID, nodes int) int { return Limits{}.VotersWanted(id, nodes) }
@@ -33,7 +32,7 @@ func (l Limits) WithReplicas(setting int) Limits {
 // nodes. With a factor of three the meta shard has three or five:
 // four voters tolerate no more failures than three.
 func replicationFactor(id shard.ID, factor, nodes int) int {
-	if id == shard.MetaID && factor >= ReplicationFactor && nodes >= MetaReplicationFactor {
+	if id == shard.MetaID && factor >= meta.ReplicationFactor && nodes >= MetaReplicationFactor {
 		return max(factor, MetaReplicationFactor)
 	}
 	return factor

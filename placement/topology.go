@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kiloraft/kiloraft/meta"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -31,7 +32,7 @@ func (t *Topology) selectNodes(wanted func(*Node) bool) (ids []shard.NodeID) {
 func (t *Topology) live() []shard.NodeID { return t.selectNodes(func(n *Node) bool { return n.Live }) }
 
 func (t *Topology) inLocality(listed shard.Locality) []shard.NodeID {
-	return t.selectNodes(func(n *Node) bool { return InLocality(n.Locality, listed) })
+	return t.selectNodes(func(n *Node) bool { return meta.InLocality(n.Locality, listed) })
 }
 
 func (t *Topology) allLiveIn(ids []shard.NodeID) bool {

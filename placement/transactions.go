@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/kiloraft/kiloraft/internal/words"
-	"github.com/kiloraft/kiloraft/placement/crossing"
+	"github.com/kiloraft/kiloraft/meta/crossing"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/etcd/autocompact"
-	"github.com/kiloraft/kiloraft/placement/crossing"
+	"github.com/kiloraft/kiloraft/meta/crossing"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/replica/internal/maintenance"
 	"github.com/kiloraft/kiloraft/replica/usage"

@@ -2,7 +2,7 @@ package replica
 
 // A client's command is charged to the rates of its user and its keys (package access/ratelimit) when the replica has admitted it.
 // So an attempt that is denied, or that is sent on to another leader, costs nothing. A batch over several shards is charged once,
-// by its coordinator: the commands that nodes send are free. That includes the calls of etcd's API, which package server/etcdapi charges.
+// by its coordinator: the commands that nodes send are free. That includes the calls of etcd's API, which package etcdapi charges.
 
 import (
 	"bytes"

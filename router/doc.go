@@ -133,7 +133,7 @@
 // # Records
 //
 // The directory and the nodes' records are records of the system keyspace. Package
-// placement/catalog writes them, and the router reads them:
+// meta/catalog writes them, and the router reads them:
 //
 //	SystemKeyspace "dir/" start     the shard that starts at the full key start
 //	SystemKeyspace "node/" id       the node, its ID as 8 bytes, big endian

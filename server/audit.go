@@ -9,9 +9,9 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/api/standbypb"
-	"github.com/kiloraft/kiloraft/server/internal/audit"
-	"github.com/kiloraft/kiloraft/server/internal/authn"
-	"github.com/kiloraft/kiloraft/server/internal/rpc"
+	"github.com/kiloraft/kiloraft/rpc"
+	"github.com/kiloraft/kiloraft/rpc/audit"
+	"github.com/kiloraft/kiloraft/rpc/authn"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 	"github.com/kiloraft/kiloraft/test/kit/clustertest/waittest"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )

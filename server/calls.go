@@ -3,7 +3,7 @@ package server
 import (
 	"time"
 
-	"github.com/kiloraft/kiloraft/server/internal/calls"
+	"github.com/kiloraft/kiloraft/rpc/calls"
 )
 
 // memberSlowCall is etcd's default of --warning-unary-request-duration.

@@ -13,8 +13,8 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/rpc/tracing"
 	"github.com/kiloraft/kiloraft/server"
-	"github.com/kiloraft/kiloraft/server/tracing"
 	"github.com/kiloraft/kiloraft/test/kit/clustertest"
 	"github.com/kiloraft/kiloraft/test/kit/clustertest/waittest"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"

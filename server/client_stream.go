@@ -13,9 +13,9 @@ import (
 	"github.com/kiloraft/kiloraft/access/refusals"
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/node"
-	"github.com/kiloraft/kiloraft/server/internal/authn"
-	"github.com/kiloraft/kiloraft/server/internal/calls"
-	"github.com/kiloraft/kiloraft/server/internal/rpc"
+	"github.com/kiloraft/kiloraft/rpc"
+	"github.com/kiloraft/kiloraft/rpc/authn"
+	"github.com/kiloraft/kiloraft/rpc/calls"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/policyseq"
 )

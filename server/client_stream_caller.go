@@ -16,9 +16,9 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/replica"
 	"github.com/kiloraft/kiloraft/router"
-	"github.com/kiloraft/kiloraft/server/internal/audit"
-	"github.com/kiloraft/kiloraft/server/internal/authn"
-	"github.com/kiloraft/kiloraft/server/internal/rpc"
+	"github.com/kiloraft/kiloraft/rpc"
+	"github.com/kiloraft/kiloraft/rpc/audit"
+	"github.com/kiloraft/kiloraft/rpc/authn"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/policyseq"
 )

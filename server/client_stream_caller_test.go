@@ -15,7 +15,7 @@ import (
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/router"
-	"github.com/kiloraft/kiloraft/server/internal/authn"
+	"github.com/kiloraft/kiloraft/rpc/authn"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

@@ -5,11 +5,11 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/kiloraft/kiloraft/admin"
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/api/standbypb"
 	"github.com/kiloraft/kiloraft/router"
-	"github.com/kiloraft/kiloraft/server/internal/admin"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

@@ -12,12 +12,12 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/kiloraft/kiloraft/admin/console"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/server/internal/authn"
-	"github.com/kiloraft/kiloraft/server/internal/console"
-	"github.com/kiloraft/kiloraft/server/internal/gateway"
-	"github.com/kiloraft/kiloraft/server/internal/rpc"
+	"github.com/kiloraft/kiloraft/rpc"
+	"github.com/kiloraft/kiloraft/rpc/authn"
+	"github.com/kiloraft/kiloraft/rpc/gateway"
 )
 
 // consoleServices are what the consoles of both ports share.

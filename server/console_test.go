@@ -14,8 +14,8 @@ import (
 
 	"google.golang.org/protobuf/encoding/protojson"
 
+	"github.com/kiloraft/kiloraft/admin/console"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/server/internal/console"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 	"github.com/kiloraft/kiloraft/test/kit/porttest"
 )

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"runtime/debug"
 
-	"github.com/kiloraft/kiloraft/storage"
 	"github.com/kiloraft/kiloraft/storage/format1"
 )
 
@@ -39,14 +38,4 @@ func (s *server) convertStore(ctx context.Context) error {
 			"folder", kept)
 	}
 	return nil
-}
-
-// explainUnconverted replaces the error of a command that has found a store of f564b88, and does not convert it.
-func explainUnconverted(dir string, err error) error {
-	if !errors.Is(err, storage.ErrOlder) || !format1.Pending(format1.Config{Dir: dir}) {
-		return err
-	}
-	return fmt.Errorf("%w before it is converted; stop all nodes, run `kiloraft start` on this store and the others "+
-		"until it logs \"converted the store\", stop it, and repeat this command. The conversion waits for a quorum. If "+
-		"that is lost for good, first run `debug recover` with the binary of Kiloraft 0.1.0 (f564b88)", storage.ErrOlder)
 }

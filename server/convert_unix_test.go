@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/kiloraft/kiloraft/admin/recovery"
 	"github.com/kiloraft/kiloraft/storage"
 	"github.com/kiloraft/kiloraft/test/kit/porttest"
 )
@@ -55,7 +56,7 @@ func TestNodeIsLiveWhileItConvertsAndCanBeStopped(t *testing.T) {
 	if text, _ := os.ReadFile(formatFile); string(text) != format1 {
 		t.Errorf("the format file is %q", text)
 	}
-	if _, err := OpenOffline(cfg.Store); !errors.Is(err, storage.ErrOlder) || !strings.Contains(err.Error(), "run `kiloraft start` on this store") {
+	if _, err := recovery.OpenOffline(cfg.Store); !errors.Is(err, storage.ErrOlder) || !strings.Contains(err.Error(), "run `kiloraft start` on this store") {
 		t.Errorf("an offline command gets %v", err)
 	}
 }

@@ -19,12 +19,12 @@
 // The cluster port and the HTTP port use mutual TLS (package network/certs), or plaintext on loopback addresses. Without a certificate
 // nobody gets past the handshake of the cluster port, so no stranger reaches the code that decodes the frames of nodes and clients.
 //
-// A table of every RPC says which roles and users may use it (server/internal/rpc). What it does not list is refused,
+// A table of every RPC says which roles and users may use it (package rpc). What it does not list is refused,
 // and a server whose services and table differ does not start. The gate asks the table before a request is read
-// (gate.go), and package server/internal/authn tells it who calls. It also hides keys from users who have come by a
+// (gate.go), and package rpc/authn tells it who calls. It also hides keys from users who have come by a
 // privilege (gate_privileges.go).
 //
-// The connections of a port are bounded (package server/internal/listener), and those of the etcd port apart from the
+// The connections of a port are bounded (package rpc/listener), and those of the etcd port apart from the
 // others.
 //
 // # A client's call
@@ -33,9 +33,9 @@
 //	gate.go          checks the caller's role
 //	client_stream.go decodes requests, passes them to the replicas, packs the answers
 //
-// Calls of etcd's API go from gate.go to package server/etcdapi (etcd.go).
+// Calls of etcd's API go from gate.go to package etcdapi (etcd.go).
 //
-// The calls of operators go to package server/internal/admin, and those of other nodes to peer_service.go.
+// The calls of operators go to package admin, and those of other nodes to peer_service.go.
 // peer_cluster.go refuses those of another cluster.
 //
 // All connections to other nodes take the path that package network/links chooses (peer_dialer.go).
@@ -52,25 +52,8 @@
 //
 // # Packages
 //
-//	embedded            runs a store inside a Go program or a test; the only stable package here
-//	etcdapi             etcd's v3 API
-//	doctor              finds the problems of a cluster
-//	recovery            the safety rules of `kiloraft debug recover` and `debug restore`
-//	force               etcd's --force-new-cluster
-//	storekey            reads the keys of an encrypted store, and finds data that they do not protect
-//	tracing             sends spans to a collector of OpenTelemetry
-//	internal/listener   bounds the connections of a port
-//	internal/socket     reads and writes connections without waking another thread
-//	internal/httpport   serves HTTP, alone or beside gRPC
-//	internal/rpc        the table of RPCs, the path of a call, and admission control
-//	internal/authn      finds out who calls, and follows that caller's rights
-//	internal/audit      the audit log
-//	internal/calls      records each call of a client
-//	internal/admin      the services behind the CLI
-//	internal/gateway    etcd's API as JSON
-//	internal/console    the web console
-//	internal/history    the last hour of a node's traffic
-//	internal/profiles   serves Go's profiles
-//	internal/rejoin     lets a member of `kiloraft etcd` start over with an empty store
-//	internal/await      lets a goroutine wait for a step of the node
+//	embedded          runs a store inside a Go program or a test; the only stable package here
+//	force             etcd's --force-new-cluster
+//	storekey          reads the keys of an encrypted store, and finds data that they do not protect
+//	internal/rejoin   lets a member of `kiloraft etcd` start over with an empty store
 package server

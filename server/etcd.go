@@ -9,8 +9,8 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/etcd/member"
-	"github.com/kiloraft/kiloraft/server/etcdapi"
-	"github.com/kiloraft/kiloraft/server/internal/await"
+	"github.com/kiloraft/kiloraft/etcdapi"
+	"github.com/kiloraft/kiloraft/rpc/await"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

@@ -26,10 +26,10 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/kiloraft/kiloraft/api/concurrencypb"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/network/certs"
-	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
-	"github.com/kiloraft/kiloraft/server/internal/authn"
+	"github.com/kiloraft/kiloraft/rpc/authn"
 	"github.com/kiloraft/kiloraft/test/kit/porttest"
 )
 

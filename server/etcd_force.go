@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/node/join"
+	"github.com/kiloraft/kiloraft/rpc/await"
 	"github.com/kiloraft/kiloraft/server/force"
-	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/clusterid"
 )

@@ -8,9 +8,9 @@ import (
 	"strconv"
 
 	"github.com/kiloraft/kiloraft/etcd/member"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 	"github.com/kiloraft/kiloraft/network/retry"
-	"github.com/kiloraft/kiloraft/placement/catalog"
-	"github.com/kiloraft/kiloraft/server/internal/await"
+	"github.com/kiloraft/kiloraft/rpc/await"
 )
 
 // historyFlags writes etcd's flags for compaction and quota into the cluster's settings. A flag that is left out

@@ -7,7 +7,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/etcd/autocompact"
 	"github.com/kiloraft/kiloraft/etcd/member"
-	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 )
 
 func TestHistoryFlagsBecomeSettings(t *testing.T) {

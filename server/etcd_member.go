@@ -6,10 +6,10 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/etcdapi"
 	"github.com/kiloraft/kiloraft/replica"
-	"github.com/kiloraft/kiloraft/server/etcdapi"
-	"github.com/kiloraft/kiloraft/server/internal/await"
-	"github.com/kiloraft/kiloraft/server/internal/listener"
+	"github.com/kiloraft/kiloraft/rpc/await"
+	"github.com/kiloraft/kiloraft/rpc/listener"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

@@ -13,8 +13,8 @@ import (
 	dto "github.com/prometheus/client_model/go"
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kiloraft/kiloraft/etcdapi"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/server/etcdapi"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/clusterid"
 )

@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/kiloraft/kiloraft/admin/console"
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/api/standbypb"
@@ -29,9 +30,8 @@ import (
 	"github.com/kiloraft/kiloraft/network/certs/certstest"
 	"github.com/kiloraft/kiloraft/network/dialer"
 	"github.com/kiloraft/kiloraft/router"
+	"github.com/kiloraft/kiloraft/rpc/authn"
 	"github.com/kiloraft/kiloraft/server"
-	"github.com/kiloraft/kiloraft/server/internal/authn"
-	"github.com/kiloraft/kiloraft/server/internal/console"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 

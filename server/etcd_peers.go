@@ -16,8 +16,8 @@ import (
 	"github.com/kiloraft/kiloraft/etcd/datadir"
 	"github.com/kiloraft/kiloraft/network/certs"
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
-	"github.com/kiloraft/kiloraft/server/internal/authn"
-	"github.com/kiloraft/kiloraft/server/internal/await"
+	"github.com/kiloraft/kiloraft/rpc/authn"
+	"github.com/kiloraft/kiloraft/rpc/await"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

@@ -6,8 +6,8 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/input/address"
 	"github.com/kiloraft/kiloraft/network/certs"
-	"github.com/kiloraft/kiloraft/server/internal/authn"
-	"github.com/kiloraft/kiloraft/server/internal/listener"
+	"github.com/kiloraft/kiloraft/rpc/authn"
+	"github.com/kiloraft/kiloraft/rpc/listener"
 )
 
 // bindEtcdPort loads the certificates of the etcd port, and opens its sockets. The other ports are bound.

@@ -85,7 +85,7 @@ func TestSocketsOfTheEtcdPort(t *testing.T) {
 		"https://" + free + ",https://[::ffff:" + strings.Replace(free, ":", "]:", 1): "", // two names of one address
 		"https://" + free + ",http://" + free:                                         "give each a port of its own",
 		"https://" + cluster:                                                          "is the address of --listen",
-		"https://" + listenAnywhere(t).Addr().String():                                "is taken by another process",
+		"https://" + porttest.Listen(t).Addr().String():                               "is taken by another process",
 	} {
 		s := &server{log: slog.New(slog.DiscardHandler), cfg: Config{Listen: cluster, CertsDir: nodeCertsDir(t),
 			EtcdPort: EtcdPortConfig{ListenURLs: []string{urls}, AllowPlaintext: true, CertFile: own.CertFile, KeyFile: own.KeyFile}}}

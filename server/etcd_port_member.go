@@ -16,8 +16,8 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/network/certs"
-	"github.com/kiloraft/kiloraft/server/internal/httpport"
-	"github.com/kiloraft/kiloraft/server/internal/listener"
+	"github.com/kiloraft/kiloraft/rpc/httpport"
+	"github.com/kiloraft/kiloraft/rpc/listener"
 )
 
 // etcdOptions returns api.ServerOptions, overridden by a member's flags --grpc-keepalive-*.

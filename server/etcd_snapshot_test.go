@@ -20,7 +20,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/etcd/etcdsnapshot"
-	"github.com/kiloraft/kiloraft/server/etcdapi"
+	"github.com/kiloraft/kiloraft/etcdapi"
 )
 
 // snapshotMember is a real node's Member with another disk and another retention.

@@ -16,11 +16,11 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
 
+	"github.com/kiloraft/kiloraft/api/concurrencypb"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/server/etcdapi"
-	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
-	"github.com/kiloraft/kiloraft/server/internal/authn"
+	"github.com/kiloraft/kiloraft/etcdapi"
+	"github.com/kiloraft/kiloraft/rpc/authn"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 

@@ -9,9 +9,9 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 	"github.com/kiloraft/kiloraft/node"
-	"github.com/kiloraft/kiloraft/placement/catalog"
-	"github.com/kiloraft/kiloraft/server/internal/await"
+	"github.com/kiloraft/kiloraft/rpc/await"
 )
 
 const (

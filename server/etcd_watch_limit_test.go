@@ -16,7 +16,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
+	"github.com/kiloraft/kiloraft/rpc/admission"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 

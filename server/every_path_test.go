@@ -24,7 +24,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/network/certs"
-	"github.com/kiloraft/kiloraft/server/internal/gateway"
+	"github.com/kiloraft/kiloraft/rpc/gateway"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 

@@ -11,8 +11,8 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/kiloraft/kiloraft/access/auth"
+	"github.com/kiloraft/kiloraft/api/concurrencypb"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/node"
-	"github.com/kiloraft/kiloraft/server/internal/rpc"
+	"github.com/kiloraft/kiloraft/rpc"
 )
 
 // foundingWait is how long a call waits for a new cluster to be replicated. That usually takes less.

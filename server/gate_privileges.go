@@ -13,8 +13,8 @@ import (
 
 	"github.com/kiloraft/kiloraft/api/redact"
 	"github.com/kiloraft/kiloraft/network/certs"
-	"github.com/kiloraft/kiloraft/server/internal/authn"
-	"github.com/kiloraft/kiloraft/server/internal/rpc"
+	"github.com/kiloraft/kiloraft/rpc"
+	"github.com/kiloraft/kiloraft/rpc/authn"
 )
 
 // mayHavePrivilege reports whether a caller without the role of a rule may still pass it as a user. A node may not: it

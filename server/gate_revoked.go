@@ -7,9 +7,9 @@ import (
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kiloraft/kiloraft/api"
-	"github.com/kiloraft/kiloraft/server/internal/audit"
-	"github.com/kiloraft/kiloraft/server/internal/authn"
-	"github.com/kiloraft/kiloraft/server/internal/rpc"
+	"github.com/kiloraft/kiloraft/rpc"
+	"github.com/kiloraft/kiloraft/rpc/audit"
+	"github.com/kiloraft/kiloraft/rpc/authn"
 )
 
 // followRevocations makes all ports enforce the list in the node's copy of the policy, beginning with the one in its

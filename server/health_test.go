@@ -22,7 +22,7 @@ import (
 // must not restart it, and clients must not be sent to it.
 func TestANodeThatWaitsIsLiveAndNotReady(t *testing.T) {
 	cputest.Long(t)
-	silent := listenAnywhere(t).Addr().String() // it accepts connections and never answers
+	silent := porttest.Listen(t).Addr().String() // it accepts connections and never answers
 	config := testConfig(t, silent)
 	config.HTTP = porttest.Reserve(t)
 	runServer(t, config)

@@ -18,13 +18,13 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/status"
 
+	"github.com/kiloraft/kiloraft/admin/profiles"
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/network/certs"
-	"github.com/kiloraft/kiloraft/server/internal/authn"
-	"github.com/kiloraft/kiloraft/server/internal/gateway"
-	"github.com/kiloraft/kiloraft/server/internal/httpport"
-	"github.com/kiloraft/kiloraft/server/internal/profiles"
-	"github.com/kiloraft/kiloraft/server/internal/rpc"
+	"github.com/kiloraft/kiloraft/rpc"
+	"github.com/kiloraft/kiloraft/rpc/authn"
+	"github.com/kiloraft/kiloraft/rpc/gateway"
+	"github.com/kiloraft/kiloraft/rpc/httpport"
 )
 
 // httpServers has a server for each port that is bound.

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kiloraft/kiloraft/server/etcdapi"
+	"github.com/kiloraft/kiloraft/etcdapi"
 )
 
 // check is one of etcd's named health checks.

@@ -12,9 +12,9 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/node/join"
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
-	"github.com/kiloraft/kiloraft/server/internal/await"
+	"github.com/kiloraft/kiloraft/rpc"
+	"github.com/kiloraft/kiloraft/rpc/await"
 	"github.com/kiloraft/kiloraft/server/internal/rejoin"
-	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )

@@ -9,14 +9,15 @@ import (
 	"github.com/kiloraft/kiloraft/network/certs"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
+	"github.com/kiloraft/kiloraft/test/kit/infotest"
 	"github.com/kiloraft/kiloraft/test/kit/porttest"
 )
 
 // TestSameCluster starts a node whose store belongs to cluster 7, with several --join lists.
 func TestSameCluster(t *testing.T) {
 	own := shard.ClusterID{7}
-	member, foreign, gone := serveNode(t, own, 2), serveNode(t, shard.ClusterID{8}, 1), porttest.Reserve(t)
-	empty := serveInfo(t, &pb.InfoResponse{Uninitialized: &pb.Uninitialized{Token: 1}})
+	member, foreign, gone := infotest.ServeNode(t, own, 2), infotest.ServeNode(t, shard.ClusterID{8}, 1), porttest.Reserve(t)
+	empty := infotest.Serve(t, &pb.InfoResponse{Uninitialized: &pb.Uninitialized{Token: 1}})
 	peers := newPeerClient(certs.Plaintext())
 	defer peers.close()
 	for _, c := range []struct {

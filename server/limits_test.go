@@ -10,7 +10,7 @@ import (
 	"github.com/kiloraft/kiloraft/access/limits"
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 

@@ -30,7 +30,7 @@ import (
 	"github.com/kiloraft/kiloraft/node"
 	"github.com/kiloraft/kiloraft/node/join"
 	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
-	"github.com/kiloraft/kiloraft/server/internal/await"
+	"github.com/kiloraft/kiloraft/rpc/await"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )

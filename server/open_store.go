@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/kiloraft/kiloraft/admin/recovery"
 	"github.com/kiloraft/kiloraft/etcd/datadir"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
@@ -23,14 +24,10 @@ import (
 // lastWordsTimeout bounds the messages of a process that ends because of its disk. The log may lie on a disk that hangs.
 const lastWordsTimeout = 2 * time.Second
 
-const startReplaceAdvice = "Replace this store: move its directory away, start the node with an empty one and --join, " +
-	"and run `kiloraft node decommission ID` with its old ID, which `kiloraft node list` shows. If no other node has " +
-	"the data, restore a backup, or see `kiloraft debug accept-loss --help`"
-
 // replaceAdvice says what to do with a damaged store, for the command that has started the node.
 func (c *Config) replaceAdvice() string {
 	if !c.hasDataDir() {
-		return startReplaceAdvice
+		return recovery.ReplaceAdvice
 	}
 	return "Replace this store: move --data-dir away, and start the member with --initial-cluster-state existing. " +
 		"If no other member has the data, restore a snapshot, or see `kiloraft debug accept-loss --help`"
@@ -54,7 +51,7 @@ func (s *server) openStore(ctx context.Context) error {
 		return ctx.Err()
 	}
 	if !s.cfg.hasDataDir() || s.cfg.EtcdFiles != nil { // otherwise giveUpStore has the advice
-		err = withReplaceAdvice(err, s.cfg.replaceAdvice())
+		err = recovery.WithReplaceAdvice(err, s.cfg.replaceAdvice())
 	}
 	if err != nil {
 		return fmt.Errorf("store %s: %w", s.cfg.Store, err)
@@ -83,7 +80,7 @@ func giveUpStore(ctx context.Context, cfg Config, refusal error) error {
 // storeFailed ends the process. After a failed write or sync, memory and disk no longer agree.
 func (s *server) storeFailed(err error) {
 	if s.cfg.StoreFailed != nil {
-		s.abandonStore(withReplaceAdvice(err, s.cfg.replaceAdvice()))
+		s.abandonStore(recovery.WithReplaceAdvice(err, s.cfg.replaceAdvice()))
 	}
 	time.AfterFunc(lastWordsTimeout, func() { os.Exit(1) })
 	s.log.Error("disk failed; the process ends", "store", s.cfg.Store, "err", err)
@@ -106,12 +103,4 @@ func (s *server) abandonStore(err error) {
 	}
 	s.cfg.StoreFailed(err)
 	select {}
-}
-
-// withReplaceAdvice adds to the refusal of a damaged store what to do.
-func withReplaceAdvice(err error, advice string) error {
-	if errors.Is(err, storage.ErrDamaged) {
-		return fmt.Errorf("%w. %s", err, advice)
-	}
-	return err
 }

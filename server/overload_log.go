@@ -4,10 +4,10 @@ import (
 	"log/slog"
 
 	"github.com/kiloraft/kiloraft/access/overload"
+	"github.com/kiloraft/kiloraft/admin/history"
 	"github.com/kiloraft/kiloraft/api/describe"
 	"github.com/kiloraft/kiloraft/node/incident"
-	"github.com/kiloraft/kiloraft/server/internal/calls"
-	"github.com/kiloraft/kiloraft/server/internal/history"
+	"github.com/kiloraft/kiloraft/rpc/calls"
 )
 
 // overloadLog logs the start and the end of each overload. It is apart from the node's other incidents, because only the

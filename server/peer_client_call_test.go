@@ -16,8 +16,9 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/node/join"
-	"github.com/kiloraft/kiloraft/server/internal/await"
+	"github.com/kiloraft/kiloraft/rpc/await"
 	"github.com/kiloraft/kiloraft/test/kit/dnstest"
+	"github.com/kiloraft/kiloraft/test/kit/porttest"
 )
 
 func TestEachCallOfAMemberConnects(t *testing.T) {
@@ -53,7 +54,7 @@ func (r callRecorder) Info(_ context.Context, q *pb.InfoRequest) (*pb.InfoRespon
 
 func TestWhatACallOfAMemberReaches(t *testing.T) {
 	const host = "called" + dnstest.Domain
-	l, rpc, callee := listenAnywhere(t), grpc.NewServer(), callRecorder{requests: make(chan *pb.InfoRequest, 2)}
+	l, rpc, callee := porttest.Listen(t), grpc.NewServer(), callRecorder{requests: make(chan *pb.InfoRequest, 2)}
 	pb.RegisterClusterServer(rpc, callee)
 	go func() { _ = rpc.Serve(l) }()
 	defer rpc.Stop()

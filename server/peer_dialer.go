@@ -20,7 +20,7 @@ import (
 	"github.com/kiloraft/kiloraft/network/dialer"
 	"github.com/kiloraft/kiloraft/network/links"
 	"github.com/kiloraft/kiloraft/router"
-	"github.com/kiloraft/kiloraft/server/internal/socket"
+	"github.com/kiloraft/kiloraft/rpc/socket"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

@@ -51,7 +51,7 @@ func TestConnectionsFollowThePath(t *testing.T) {
 }
 
 func TestQuestionFillsAJumboFrameInEachDirection(t *testing.T) {
-	n, proxy := startSecureServer(t), listenAnywhere(t)
+	n, proxy := startSecureServer(t), porttest.Listen(t)
 	info := succeed(pb.NewClusterClient(n.connect(certs.Client)).Info(t.Context(), &pb.InfoRequest{}))
 	d := newPeerDialer(n.credentials(certs.Node), netip.Addr{}, nil)
 	defer d.close()

@@ -5,14 +5,14 @@ import (
 	"fmt"
 	"net"
 
+	"github.com/kiloraft/kiloraft/admin"
+	"github.com/kiloraft/kiloraft/admin/history"
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/network/certs"
 	"github.com/kiloraft/kiloraft/node"
 	"github.com/kiloraft/kiloraft/node/join"
-	"github.com/kiloraft/kiloraft/server/internal/admin"
-	"github.com/kiloraft/kiloraft/server/internal/await"
-	"github.com/kiloraft/kiloraft/server/internal/history"
+	"github.com/kiloraft/kiloraft/rpc/await"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/placement/catalog"
-	"github.com/kiloraft/kiloraft/placement/pins"
+	"github.com/kiloraft/kiloraft/meta/catalog"
+	"github.com/kiloraft/kiloraft/meta/pins"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/kit/clustertest"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"

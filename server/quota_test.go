@@ -20,10 +20,10 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/status"
 
+	"github.com/kiloraft/kiloraft/api/concurrencypb"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/server"
-	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
 	"github.com/kiloraft/kiloraft/test/kit/clustertest"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 	"github.com/kiloraft/kiloraft/test/kit/porttest"

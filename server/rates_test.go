@@ -27,12 +27,12 @@ import (
 	"github.com/kiloraft/kiloraft/access/limits"
 	"github.com/kiloraft/kiloraft/access/ratelimit"
 	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/api/concurrencypb"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/client/login"
 	"github.com/kiloraft/kiloraft/network/certs"
 	"github.com/kiloraft/kiloraft/router"
-	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )

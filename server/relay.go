@@ -17,7 +17,7 @@ import (
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/network/certs"
 	"github.com/kiloraft/kiloraft/network/dialer"
-	"github.com/kiloraft/kiloraft/server/internal/listener"
+	"github.com/kiloraft/kiloraft/rpc/listener"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

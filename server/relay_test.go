@@ -18,7 +18,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/network/certs"
 	"github.com/kiloraft/kiloraft/network/dialer"
-	"github.com/kiloraft/kiloraft/server/internal/listener"
+	"github.com/kiloraft/kiloraft/rpc/listener"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/kit/porttest"
 )
@@ -58,7 +58,7 @@ func startRelay(t *testing.T, stop *stopSignals) (open func(api.RelayTarget, dia
 
 // serveRelay is startRelay for any number of slots and of connections.
 func serveRelay(t *testing.T, stop *stopSignals, slots int) (connect func() *grpc.ClientConn) {
-	echo := listenAnywhere(t)
+	echo := porttest.Listen(t)
 	go func() {
 		for {
 			conn, err := echo.Accept()

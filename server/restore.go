@@ -5,8 +5,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/access/auth"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 	"github.com/kiloraft/kiloraft/node"
-	"github.com/kiloraft/kiloraft/placement/catalog"
 )
 
 // continueRestore is node.Config.ContinueRestore.

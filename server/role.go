@@ -7,7 +7,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/kiloraft/kiloraft/network/certs"
-	"github.com/kiloraft/kiloraft/server/internal/authn"
+	"github.com/kiloraft/kiloraft/rpc/authn"
 )
 
 // Nodes write the meta shard's records as clients of each other. Other clients may only read

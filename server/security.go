@@ -11,10 +11,10 @@ import (
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/network/certs"
 	"github.com/kiloraft/kiloraft/node"
-	"github.com/kiloraft/kiloraft/server/internal/audit"
-	"github.com/kiloraft/kiloraft/server/internal/authn"
-	"github.com/kiloraft/kiloraft/server/internal/listener"
-	"github.com/kiloraft/kiloraft/server/internal/rpc"
+	"github.com/kiloraft/kiloraft/rpc"
+	"github.com/kiloraft/kiloraft/rpc/audit"
+	"github.com/kiloraft/kiloraft/rpc/authn"
+	"github.com/kiloraft/kiloraft/rpc/listener"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

@@ -14,29 +14,30 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 
+	"github.com/kiloraft/kiloraft/admin"
+	"github.com/kiloraft/kiloraft/admin/history"
+	"github.com/kiloraft/kiloraft/admin/recovery"
 	"github.com/kiloraft/kiloraft/etcd/datadir"
 	"github.com/kiloraft/kiloraft/etcd/member"
+	"github.com/kiloraft/kiloraft/etcdapi"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/internal/loglevel"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 	"github.com/kiloraft/kiloraft/node"
 	"github.com/kiloraft/kiloraft/node/incident"
 	"github.com/kiloraft/kiloraft/node/join"
-	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
 	"github.com/kiloraft/kiloraft/replica"
 	"github.com/kiloraft/kiloraft/router"
-	"github.com/kiloraft/kiloraft/server/etcdapi"
-	"github.com/kiloraft/kiloraft/server/internal/admin"
-	"github.com/kiloraft/kiloraft/server/internal/audit"
-	"github.com/kiloraft/kiloraft/server/internal/await"
-	"github.com/kiloraft/kiloraft/server/internal/calls"
-	"github.com/kiloraft/kiloraft/server/internal/gateway"
-	"github.com/kiloraft/kiloraft/server/internal/history"
-	"github.com/kiloraft/kiloraft/server/internal/listener"
+	"github.com/kiloraft/kiloraft/rpc"
+	"github.com/kiloraft/kiloraft/rpc/audit"
+	"github.com/kiloraft/kiloraft/rpc/await"
+	"github.com/kiloraft/kiloraft/rpc/calls"
+	"github.com/kiloraft/kiloraft/rpc/gateway"
+	"github.com/kiloraft/kiloraft/rpc/listener"
+	"github.com/kiloraft/kiloraft/rpc/tracing"
 	"github.com/kiloraft/kiloraft/server/internal/rejoin"
-	"github.com/kiloraft/kiloraft/server/internal/rpc"
-	"github.com/kiloraft/kiloraft/server/tracing"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -228,7 +229,7 @@ func (s *server) startNode(ctx context.Context) error {
 		SubscriptionBytes: budget.Subscriptions, ExpiringClients: s.expiringClients, Certificates: s.describeCertificates,
 	})
 	if errors.Is(err, raftgroup.ErrRaftPanicked) || errors.Is(err, shard.ErrMalformed) {
-		err = withReplaceAdvice(fmt.Errorf("%w: %w", storage.ErrDamaged, err), s.cfg.replaceAdvice())
+		err = recovery.WithReplaceAdvice(fmt.Errorf("%w: %w", storage.ErrDamaged, err), s.cfg.replaceAdvice())
 	}
 	if err != nil { // most likely something about the store's content
 		return fmt.Errorf("store %s: %w", s.cfg.Store, err)

@@ -153,7 +153,7 @@ func TestPlaintextPortsMustBeOnLoopback(t *testing.T) {
 }
 
 func TestTakenHTTPPortIsAnErrorUnlessOptional(t *testing.T) {
-	taken := listenAnywhere(t).Addr().String()
+	taken := porttest.Listen(t).Addr().String()
 	for _, optional := range []bool{false, true} {
 		s := &server{cfg: Config{Listen: "127.0.0.1:0", HTTP: taken, HTTPOptional: optional, Insecure: true}, log: slog.New(slog.DiscardHandler)}
 		if err := s.bind(); (err == nil) != optional || (s.cfg.HTTP == "") != optional {

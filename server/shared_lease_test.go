@@ -8,8 +8,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/kiloraft/kiloraft/api/concurrencypb"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/sharedlease"
 )

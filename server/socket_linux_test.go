@@ -10,6 +10,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/network/certs"
+	"github.com/kiloraft/kiloraft/test/kit/porttest"
 )
 
 // TestAcceptedConnectionsHaveAUserTimeout checks TCP_USER_TIMEOUT, which closes a connection whose
@@ -44,7 +45,7 @@ func TestAcceptedConnectionsHaveAUserTimeout(t *testing.T) {
 }
 
 func TestOnlyConnectionsForMessagesLimitUnsentBytes(t *testing.T) {
-	address := listenAnywhere(t).Addr().String()
+	address := porttest.Listen(t).Addr().String()
 	d := newPeerDialer(certs.Plaintext(), netip.Addr{}, nil)
 	defer d.close()
 	var socket *net.TCPConn

@@ -6,12 +6,12 @@ import (
 	"sync/atomic"
 
 	"github.com/kiloraft/kiloraft/access/auth"
+	"github.com/kiloraft/kiloraft/admin"
 	"github.com/kiloraft/kiloraft/api/standbypb"
 	"github.com/kiloraft/kiloraft/node"
 	"github.com/kiloraft/kiloraft/node/standbykeeper"
 	"github.com/kiloraft/kiloraft/router"
-	"github.com/kiloraft/kiloraft/server/internal/admin"
-	"github.com/kiloraft/kiloraft/server/internal/await"
+	"github.com/kiloraft/kiloraft/rpc/await"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

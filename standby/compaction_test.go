@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 )
 
 func TestFollowsCompactionsIfItHasNoneOfItsOwn(t *testing.T) {

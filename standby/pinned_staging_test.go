@@ -9,7 +9,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	pb "github.com/kiloraft/kiloraft/api/standbypb"
-	"github.com/kiloraft/kiloraft/placement/pins"
+	"github.com/kiloraft/kiloraft/meta/pins"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/kit/clustertest"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"

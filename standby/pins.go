@@ -21,9 +21,9 @@ import (
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	pb "github.com/kiloraft/kiloraft/api/standbypb"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/meta/pins"
 	"github.com/kiloraft/kiloraft/migrate/bulkload"
 	"github.com/kiloraft/kiloraft/node/standbykeeper"
-	"github.com/kiloraft/kiloraft/placement/pins"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

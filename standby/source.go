@@ -10,8 +10,8 @@ import (
 	"github.com/kiloraft/kiloraft/access/auth"
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	pb "github.com/kiloraft/kiloraft/api/standbypb"
+	"github.com/kiloraft/kiloraft/meta/pins"
 	"github.com/kiloraft/kiloraft/migrate/etcdimport"
-	"github.com/kiloraft/kiloraft/placement/pins"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

@@ -5,7 +5,7 @@
 //	set, err = set.With(limits.Limit{Target: limits.Target{User: "batch"}, Rate: 500})
 //	for _, l := range set.Prefixes() { ... l.Span() ... }
 //
-// The meta shard has the cluster's Set in one record (placement/catalog), and every node has a copy (node). Backups have the
+// The meta shard has the cluster's Set in one record (meta/catalog), and every node has a copy (node). Backups have the
 // same encoding.
 //
 // # Invariants

@@ -6286,7 +6286,7 @@ func (x *NodeStep) GetClientWrites() *Latencies {
 	return nil
 }
 
-// StepKeys is a sample of the keys of a step, packed as in server/internal/history/key_sample.go.
+// StepKeys is a sample of the keys of a step, packed as in admin/history/key_sample.go.
 type StepKeys struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Reads         []byte                 `protobuf:"bytes,1,opt,name=reads,proto3" json:"reads,omitempty"`

@@ -214,9 +214,12 @@ func TestNodesQuoteKeysInTexts(t *testing.T) {
 		"node/quotas.go",         // the node's log
 	}
 	root := os.DirFS(filepath.Join("..", ".."))
-	for _, dir := range strings.Fields(`access api/describe node placement raftgroup replica/internal replica/splitkey
-		server/internal/admin server/internal/history`) {
+	for _, dir := range strings.Fields(`access api/describe meta node placement raftgroup replica/internal replica/splitkey
+		admin`) {
 		err := fs.WalkDir(root, dir, func(path string, _ fs.DirEntry, err error) error {
+			if path == "admin/doctor" || path == "admin/recovery" { // these run in the caller's process, or on redacted messages
+				return fs.SkipDir
+			}
 			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") || slices.Contains(exempt, path) {
 				return err
 			}

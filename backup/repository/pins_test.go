@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/backup/repository/internal/envelope"
-	"github.com/kiloraft/kiloraft/placement/pins"
+	"github.com/kiloraft/kiloraft/meta/pins"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/kit/goldentest"
 )

@@ -12,7 +12,7 @@ import (
 	"github.com/kiloraft/kiloraft/access/limits"
 	"github.com/kiloraft/kiloraft/backup/repository/internal/envelope"
 	"github.com/kiloraft/kiloraft/internal/codec"
-	"github.com/kiloraft/kiloraft/placement/pins"
+	"github.com/kiloraft/kiloraft/meta/pins"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/kiloraft/kiloraft/backup/repository"
+	"github.com/kiloraft/kiloraft/meta/pins"
 	"github.com/kiloraft/kiloraft/migrate/bulkload"
-	"github.com/kiloraft/kiloraft/placement/pins"
 )
 
 // planPins plans the pins for the keys of a backup that are written under some options. It changes nothing.

@@ -22,8 +22,8 @@ import (
 	"github.com/kiloraft/kiloraft/backup/repository"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/words"
+	"github.com/kiloraft/kiloraft/meta/pins"
 	"github.com/kiloraft/kiloraft/migrate/bulkload"
-	"github.com/kiloraft/kiloraft/placement/pins"
 )
 
 const (

@@ -23,9 +23,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/meta"
+	"github.com/kiloraft/kiloraft/meta/pins"
 	"github.com/kiloraft/kiloraft/network/retry"
-	"github.com/kiloraft/kiloraft/placement"
-	"github.com/kiloraft/kiloraft/placement/pins"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -129,7 +129,7 @@ func IsCopy(a, b *pins.Pin) bool {
 
 // isWithin reports whether a pin allows only nodes in the locality of another.
 func isWithin(p, other *pins.Pin) bool {
-	return p.Locality != "" && placement.InLocality(p.Locality, other.Locality)
+	return p.Locality != "" && meta.InLocality(p.Locality, other.Locality)
 }
 
 func conflictError(wanted, own *pins.Pin) error {
@@ -263,7 +263,7 @@ func findOutside(wanted, present *pins.Set, nodes []*pb.NodeInfo, shards []*pb.S
 			binding, own := wanted.Binding(wanted.All()[i]), present.Of(part)
 			isOutside := func(r *pb.Replica) bool {
 				isNamed := own != nil && slices.Contains(own.Nodes, shard.NodeID(r.Node))
-				return !isNamed && !placement.InLocality(localities[r.Node], binding.Locality)
+				return !isNamed && !meta.InLocality(localities[r.Node], binding.Locality)
 			}
 			if binding != nil && (len(boundaries) > 0 || slices.ContainsFunc(s.Descriptor_.GetReplicas(), isOutside)) {
 				present.Parts(part, func(k int, _ shard.Span) { outside[present.All()[k]] = true })

@@ -1,7 +1,7 @@
 package certs
 
 // The handshake of a peer port admits whom etcd admits. With one authority for members and clients that includes
-// clients. This file says what a certificate shows beyond that; server/internal/authn/members.go decides.
+// clients. This file says what a certificate shows beyond that; rpc/authn/members.go decides.
 
 import (
 	"crypto/tls"

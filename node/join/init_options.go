@@ -2,9 +2,9 @@ package join
 
 import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/meta"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 	"github.com/kiloraft/kiloraft/node/standbykeeper"
-	"github.com/kiloraft/kiloraft/placement"
-	"github.com/kiloraft/kiloraft/placement/catalog"
 )
 
 // InitOptions describes a new cluster.
@@ -27,7 +27,7 @@ func optionsOfList(addresses int) InitOptions {
 	if addresses >= replicasOfLongList {
 		return InitOptions{Shards: 1, Replicas: replicasOfLongList, voters: replicasOfLongList}
 	}
-	return InitOptions{Shards: 1, voters: placement.ReplicationFactor}
+	return InitOptions{Shards: 1, voters: meta.ReplicationFactor}
 }
 
 // records returns the meta shard's records for the options, in a cluster that begins with the given user shards.

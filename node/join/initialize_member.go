@@ -8,7 +8,7 @@ import (
 	"time"
 
 	etcdmember "github.com/kiloraft/kiloraft/etcd/member"
-	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

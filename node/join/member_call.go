@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	etcdmember "github.com/kiloraft/kiloraft/etcd/member"
-	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	etcdmember "github.com/kiloraft/kiloraft/etcd/member"
-	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 )
 
 func TestWhomACallIsFor(t *testing.T) {

@@ -8,5 +8,5 @@
 // A recovery of the meta shard keeps the newest users, roles and limits that the store has (recover_policy.go).
 //
 // The store may be of any cluster version, because it is migrated only when a node starts on it. Packages
-// server/recovery and server/force decide whether a recovery is safe.
+// admin/recovery and server/force decide whether a recovery is safe.
 package offline

@@ -1,7 +1,7 @@
 package offline
 
 import (
-	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 	"github.com/kiloraft/kiloraft/storage"
 )
 

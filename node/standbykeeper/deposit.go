@@ -28,7 +28,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	pb "github.com/kiloraft/kiloraft/api/standbypb"
-	"github.com/kiloraft/kiloraft/placement/pins"
+	"github.com/kiloraft/kiloraft/meta/pins"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/role"
 )

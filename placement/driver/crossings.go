@@ -1,8 +1,8 @@
 package driver
 
 import (
+	"github.com/kiloraft/kiloraft/meta/crossing"
 	"github.com/kiloraft/kiloraft/placement"
-	"github.com/kiloraft/kiloraft/placement/crossing"
 )
 
 // crossingsState is what the driver knows of the record of crossing transactions (placement/transactions.go).

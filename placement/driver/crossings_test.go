@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/meta/crossing"
 	"github.com/kiloraft/kiloraft/placement"
-	"github.com/kiloraft/kiloraft/placement/crossing"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/env/envtest"
-	"github.com/kiloraft/kiloraft/placement/catalog"
-	"github.com/kiloraft/kiloraft/placement/internal/fake"
+	"github.com/kiloraft/kiloraft/meta/catalog"
+	"github.com/kiloraft/kiloraft/meta/metatest"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -15,14 +15,14 @@ import (
 type updaterTest struct {
 	t   *testing.T
 	env *envtest.Env
-	kv  *fake.KV
+	kv  *metatest.KV
 	*DirectoryUpdater
 	ds []shard.Descriptor
 }
 
 func newUpdaterTest(t *testing.T, users int) *updaterTest {
 	e := envtest.New(3)
-	kv := fake.NewKV(e, 4*time.Millisecond)
+	kv := metatest.NewKV(e, 4*time.Millisecond)
 	c := catalog.New(kv, e, e.NewQueue("catalog"))
 	ds, err := catalog.InitialDescriptors(1, users)
 	if err != nil {
@@ -261,7 +261,7 @@ func TestUpdaterStopsWhenClosed(t *testing.T) {
 // has the shards' own descriptors.
 func TestDirectoryFollowsTheShards(t *testing.T) {
 	w := newCluster(t, 3, 100)
-	kv := fake.NewKV(w.env, 4*time.Millisecond)
+	kv := metatest.NewKV(w.env, 4*time.Millisecond)
 	c := catalog.New(kv, w.env, w.env.NewQueue("catalog"))
 	var ds []shard.Descriptor
 	for _, s := range w.shards {

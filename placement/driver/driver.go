@@ -8,10 +8,11 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/internal/require"
+	"github.com/kiloraft/kiloraft/meta"
+	"github.com/kiloraft/kiloraft/meta/catalog"
+	"github.com/kiloraft/kiloraft/meta/crossing"
+	"github.com/kiloraft/kiloraft/meta/pins"
 	"github.com/kiloraft/kiloraft/placement"
-	"github.com/kiloraft/kiloraft/placement/catalog"
-	"github.com/kiloraft/kiloraft/placement/crossing"
-	"github.com/kiloraft/kiloraft/placement/pins"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -67,8 +68,8 @@ type Tuning struct {
 	TransactionAware bool
 	// Replicas is the argument of placement.Limits.WithReplicas.
 	Replicas int
-	// Leaders says where leaders are to be; "": placement.LeadersAuto.
-	Leaders placement.LeaderPolicy
+	// Leaders says where leaders are to be; "": meta.LeadersAuto.
+	Leaders meta.LeaderPolicy
 	// Unread holds back all decisions until the settings have been read. With the default number of replicas in place
 	// of a higher one, a voter could be removed that has to be replaced.
 	Unread bool
@@ -378,7 +379,7 @@ func (d *Driver) view(now time.Duration) placement.View {
 		DeadAfter:            d.tuning.DeadAfter,
 		Merging:              d.mergePolicy(),
 		Home:                 d.home.stored.Nodes,
-		NearOracle:           d.leaderPolicy() != placement.LeadersAny,
+		NearOracle:           d.leaderPolicy() != meta.LeadersAny,
 		Gather:               d.gatherer.Active(),
 		Pins:                 d.pins,
 		PinsBind:             d.cluster.PinsBind(),

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/env/envtest"
-	"github.com/kiloraft/kiloraft/placement/catalog"
-	"github.com/kiloraft/kiloraft/placement/internal/fake"
+	"github.com/kiloraft/kiloraft/meta/catalog"
+	"github.com/kiloraft/kiloraft/meta/metatest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/shardevent"
 )
@@ -16,7 +16,7 @@ type writerTest struct {
 	*EventWriter[shardevent.Event]
 	t        *testing.T
 	env      *envtest.Env
-	kv       *fake.KV
+	kv       *metatest.KV
 	catalog  *catalog.Catalog
 	mayStore bool
 	splits   shard.ID
@@ -25,7 +25,7 @@ type writerTest struct {
 func newWriterTest(t *testing.T) *writerTest {
 	f := &writerTest{t: t, env: envtest.New(3), mayStore: true}
 	queue := f.env.NewQueue("node")
-	f.kv = fake.NewKV(f.env, 4*time.Millisecond)
+	f.kv = metatest.NewKV(f.env, 4*time.Millisecond)
 	f.catalog = catalog.New(f.kv, f.env, queue)
 	f.EventWriter = NewEventWriter(EventWriterConfig[shardevent.Event]{Env: f.env, Queue: queue,
 		Catalog: f.catalog, Ring: catalog.ShardEvents,

@@ -5,27 +5,28 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kiloraft/kiloraft/meta"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
 // HomeRecord is the record of where leaders are to be. A catalog.Catalog implements it.
 type HomeRecord interface {
-	ReadHome(done func(placement.Home, error))
-	ReplaceHome(expected, next placement.Home, done func(placement.Home, error))
+	ReadHome(done func(meta.Home, error))
+	ReplaceHome(expected, next meta.Home, done func(meta.Home, error))
 }
 
 // homeState is what the driver knows of the home. Leaders follow only a home that is stored.
 type homeState struct {
 	read    bool
 	writing bool
-	stored  placement.Home
+	stored  meta.Home
 	chooser placement.HomeChooser
 }
 
 // leaderPolicy returns the policy that is in force.
-func (d *Driver) leaderPolicy() placement.LeaderPolicy {
-	return cmp.Or(d.tuning.Leaders, placement.LeadersAuto)
+func (d *Driver) leaderPolicy() meta.LeaderPolicy {
+	return cmp.Or(d.tuning.Leaders, meta.LeadersAuto)
 }
 
 // readHome reads the home once in a term: only drivers write it.
@@ -35,7 +36,7 @@ func (d *Driver) readHome(run uint64, done func(error)) {
 			done(nil)
 			return
 		}
-		d.homeRecord.ReadHome(func(home placement.Home, err error) {
+		d.homeRecord.ReadHome(func(home meta.Home, err error) {
 			d.submit(run, func() {
 				if err == nil {
 					d.home.read, d.home.stored = true, home
@@ -64,7 +65,7 @@ func (d *Driver) chooseHome(v *placement.View, now time.Duration) {
 	}
 	h.writing = true
 	run := d.leadership.run
-	d.homeRecord.ReplaceHome(h.stored, next, func(home placement.Home, err error) {
+	d.homeRecord.ReplaceHome(h.stored, next, func(home meta.Home, err error) {
 		d.submit(run, func() {
 			h.writing = false
 			if err != nil {

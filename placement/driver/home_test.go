@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/meta"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -20,7 +21,7 @@ func (w *cluster) roundTripsOf(source shard.NodeID) map[shard.NodeID]time.Durati
 }
 
 // startRebalancing starts a driver that may move replicas and leaders.
-func (w *cluster) startRebalancing(leaders placement.LeaderPolicy) *Driver {
+func (w *cluster) startRebalancing(leaders meta.LeaderPolicy) *Driver {
 	d := withTuning(w.newDriver(), Tuning{Rebalance: true, Leaders: leaders})
 	d.Start(1)
 	return d
@@ -38,12 +39,12 @@ func TestLeadersGoHomeAndStay(t *testing.T) {
 		}
 		return 80 * time.Millisecond
 	}
-	d := w.startRebalancing(placement.LeadersAny)
+	d := w.startRebalancing(meta.LeadersAny)
 	w.env.Advance(time.Minute)
 	if w.leaderDifference() > 2 || d.Summary().Home != nil {
 		t.Fatalf("while leaders may be anywhere: leaders %v, home %v", w.leaders(), d.Summary().Home)
 	}
-	d.Tune(func(t *Tuning) { t.Leaders = placement.LeadersAuto })
+	d.Tune(func(t *Tuning) { t.Leaders = meta.LeadersAuto })
 	w.until(time.Minute, "all leaders at home", w.ledBy(4))
 	w.env.Advance(time.Minute)
 	transfers, changes := w.transfers, w.changes
@@ -58,7 +59,7 @@ func TestLeadersGoHomeAndStay(t *testing.T) {
 			w.transfers-transfers, w.changes-changes, d.Summary().Home)
 	}
 
-	d.Tune(func(t *Tuning) { t.Leaders = placement.LeadersAny })
+	d.Tune(func(t *Tuning) { t.Leaders = meta.LeadersAny })
 	w.until(time.Minute, "leaders spread", func() bool { return w.leaderDifference() <= 2 })
 }
 
@@ -68,7 +69,7 @@ func TestBusyLeadersGatherAndSpreadAgain(t *testing.T) {
 		return placement.Processors{Count: 2, Used: used, Latest: used, Idle: 2 - used}
 	}
 	w.processors = map[shard.NodeID]placement.Processors{1: cpu(0.4), 2: cpu(0.4), 3: cpu(0.4)}
-	d := w.startRebalancing(placement.LeadersAuto)
+	d := w.startRebalancing(meta.LeadersAuto)
 	w.until(10*time.Second, "up-replicated", w.upReplicated)
 	oracle := w.shards[0].leader
 	write := func(rate float64) {
@@ -98,6 +99,6 @@ func TestBusyLeadersGatherAndSpreadAgain(t *testing.T) {
 	w.until(3*time.Minute, "spread without writes", spread)
 	write(100)
 	w.until(6*time.Second, "gathered without a pause", func() bool { return w.ledBy(w.shards[0].leader)() })
-	d.Tune(func(t *Tuning) { t.Leaders = placement.LeadersAny })
+	d.Tune(func(t *Tuning) { t.Leaders = meta.LeadersAny })
 	w.until(3*time.Second, "spread by the setting", func() bool { return slices.Max(w.leaders()) < 24 })
 }

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 )
 
 // initialNodesWait is how long the shards of a new cluster wait for other nodes before they are split,

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kiloraft/kiloraft/meta/catalog"
+	"github.com/kiloraft/kiloraft/meta/crossing"
 	"github.com/kiloraft/kiloraft/placement"
-	"github.com/kiloraft/kiloraft/placement/catalog"
-	"github.com/kiloraft/kiloraft/placement/crossing"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

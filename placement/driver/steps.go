@@ -4,9 +4,9 @@ import (
 	"errors"
 	"time"
 
+	"github.com/kiloraft/kiloraft/meta/crossing"
 	"github.com/kiloraft/kiloraft/network/retry"
 	"github.com/kiloraft/kiloraft/placement"
-	"github.com/kiloraft/kiloraft/placement/crossing"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

@@ -10,8 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/meta"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 	"github.com/kiloraft/kiloraft/placement"
-	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -140,7 +141,7 @@ func (w *zonedCluster) members(selected func(shard.NodeID) bool) []shard.NodeID 
 
 func (w *zonedCluster) isUp(n shard.NodeID) bool { return w.nodes[n] }
 
-func (w *zonedCluster) factor() int { return max(w.tuning.Replicas, placement.ReplicationFactor) }
+func (w *zonedCluster) factor() int { return max(w.tuning.Replicas, meta.ReplicationFactor) }
 
 func (w *zonedCluster) randomEvent() {
 	up := w.members(w.isUp)

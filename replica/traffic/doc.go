@@ -1,5 +1,5 @@
 // Package traffic measures what a node's replicas serve for clients: how many reads and writes, how long they take,
-// and which keys they touch. It keeps no past. Metrics and package server/internal/history read it.
+// and which keys they touch. It keeps no past. Metrics and package admin/history read it.
 //
 // A request counts once, on the replica that answers it, whichever API it came by. A batch over several shards counts where its client
 // sent it. Requests of the system keyspace, leases and watches do not count.

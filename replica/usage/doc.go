@@ -1,5 +1,5 @@
 // Package usage computes the keys and bytes of a prefix, and of the largest prefixes below it. It is pure: replicas read the data
-// (replica/read_usage.go), and the node that was asked sends them requests (server/internal/admin/usage.go). All keys here
+// (replica/read_usage.go), and the node that was asked sends them requests (admin/usage.go). All keys here
 // are full keys.
 //
 // # The exact answer

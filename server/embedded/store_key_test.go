@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/kiloraft/kiloraft/admin/recovery"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/server"
 	"github.com/kiloraft/kiloraft/server/storekey"
 )
 
@@ -58,9 +58,9 @@ func TestStoreGetsAKeyAndAnother(t *testing.T) {
 			}
 		}
 		// The commands for a stopped node take the key from any line, and change none.
-		_, err = server.PeekIdentity(cfg.Dir, slices.Concat(keys[1:], keys[:1])...)
+		_, err = recovery.PeekIdentity(cfg.Dir, slices.Concat(keys[1:], keys[:1])...)
 		check(err)
-		_, _, err = server.AcceptLoss(t.Context(), cfg.Dir, nil, keys[0])
+		_, _, err = recovery.AcceptLoss(t.Context(), cfg.Dir, nil, keys[0])
 		check(err)
 	}
 	check(os.WriteFile(cfg.StoreKeyFile, []byte(first), 0o600))

@@ -1,8 +1,8 @@
 package force
 
 import (
+	"github.com/kiloraft/kiloraft/meta/catalog"
 	"github.com/kiloraft/kiloraft/node/offline"
-	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/clusterid"
 	"github.com/kiloraft/kiloraft/storage"

@@ -11,8 +11,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 
+	"github.com/kiloraft/kiloraft/api/concurrencypb"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )
 

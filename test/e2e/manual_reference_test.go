@@ -13,7 +13,7 @@ import (
 
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 
-	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 )
 
 var update = flag.Bool("update", false, "write the tables of the reference pages")

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

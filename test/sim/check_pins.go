@@ -3,7 +3,7 @@ package sim
 import (
 	"slices"
 
-	"github.com/kiloraft/kiloraft/placement/pins"
+	"github.com/kiloraft/kiloraft/meta/pins"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

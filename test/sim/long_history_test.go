@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 )
 
 // Each policy of compaction serves a workload through a restart of all nodes, and lets GC go on.

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	etcdmember "github.com/kiloraft/kiloraft/etcd/member"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 	"github.com/kiloraft/kiloraft/node"
-	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"
 )

@@ -3,7 +3,7 @@ package sim
 import (
 	"time"
 
-	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

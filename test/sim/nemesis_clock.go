@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
 	"github.com/kiloraft/kiloraft/raftgroup/transport/transporttest"
 	"github.com/kiloraft/kiloraft/shard"

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/meta/catalog"
 	"github.com/kiloraft/kiloraft/node"
-	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/replica"
 	"github.com/kiloraft/kiloraft/shard"
 )

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/meta/catalog"
+	"github.com/kiloraft/kiloraft/meta/pins"
 	"github.com/kiloraft/kiloraft/placement/exposure"
-	"github.com/kiloraft/kiloraft/placement/pins"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/kit/cputest"

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/meta/catalog"
 	"github.com/kiloraft/kiloraft/node"
-	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/replica/machine"
 	"github.com/kiloraft/kiloraft/router"

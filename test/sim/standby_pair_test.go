@@ -8,8 +8,8 @@ import (
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/standbypb"
+	"github.com/kiloraft/kiloraft/meta/pins"
 	"github.com/kiloraft/kiloraft/node/standbykeeper"
-	"github.com/kiloraft/kiloraft/placement/pins"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/role"

@@ -3,7 +3,7 @@ package sim
 import (
 	"slices"
 
-	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 )
 
 // tokensThroughUpgrade: a founder that lists only itself is called back, before the finalization and after it.

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/placement/crossing"
+	"github.com/kiloraft/kiloraft/meta/crossing"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

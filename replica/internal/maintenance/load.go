@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/env"
-	"github.com/kiloraft/kiloraft/placement/crossing"
+	"github.com/kiloraft/kiloraft/meta/crossing"
 	"github.com/kiloraft/kiloraft/replica/splitkey"
 	"github.com/kiloraft/kiloraft/shard"
 )

@@ -15,9 +15,12 @@ var floors = [][]string{
 	{"network"},
 	{"raftgroup"},
 	{"router"},
-	{"client", "placement"},
+	{"client", "meta"},
+	{"placement"},
 	{"replica", "migrate", "bench"},
 	{"node", "backup"},
+	{"rpc"},
+	{"etcdapi", "admin"},
 	{"server", "standby"},
 	{"cmd"},
 }

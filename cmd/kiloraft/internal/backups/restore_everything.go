@@ -10,7 +10,7 @@ import (
 	"github.com/kiloraft/kiloraft/backup/restore"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
 	"github.com/kiloraft/kiloraft/internal/words"
-	"github.com/kiloraft/kiloraft/placement/pins"
+	"github.com/kiloraft/kiloraft/meta/pins"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

@@ -9,9 +9,9 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kiloraft/kiloraft/admin/doctor"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
-	"github.com/kiloraft/kiloraft/server/doctor"
 )
 
 // statusInterval is the time between the two samples that the doctor compares.

@@ -8,12 +8,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kiloraft/kiloraft/admin/doctor"
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
 	"github.com/kiloraft/kiloraft/internal/words"
-	"github.com/kiloraft/kiloraft/server/doctor"
 )
 
 // doctorRecord is the JSON output of doctor.

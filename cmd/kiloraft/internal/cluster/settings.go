@@ -16,7 +16,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/syntax"
 	"github.com/kiloraft/kiloraft/internal/input"
-	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

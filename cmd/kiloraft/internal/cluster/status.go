@@ -18,7 +18,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/words"
-	"github.com/kiloraft/kiloraft/placement"
+	"github.com/kiloraft/kiloraft/meta"
 )
 
 // statusRecord is the cluster's health as JSON.
@@ -109,7 +109,7 @@ func newStatusRecord(s *kiloraftpb.StatusResponse) statusRecord {
 	r.Limits = output.ConvertAll(s.GetLimits(), newLimitUseRecord)
 	r.ShardsWithoutRevisions = s.GetShardsWithoutRevisions()
 	r.Home, r.GatheredOn = append([]uint64{}, s.GetHome()...), s.GetGatheredOn()
-	r.Replicas = max(s.GetReplicas(), placement.ReplicationFactor)
+	r.Replicas = max(s.GetReplicas(), meta.ReplicationFactor)
 	if t := s.GetMayFail(); t != nil {
 		r.MayFail = new(newMayFailRecord(t))
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/kiloraft/kiloraft/access/auth"
 	"github.com/kiloraft/kiloraft/access/limits"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/placement/catalog"
-	"github.com/kiloraft/kiloraft/placement/pins"
+	"github.com/kiloraft/kiloraft/meta/catalog"
+	"github.com/kiloraft/kiloraft/meta/pins"
 )
 
 // fataler is a testing.T or a rapid.T.

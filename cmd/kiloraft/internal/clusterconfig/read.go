@@ -12,8 +12,8 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/syntax"
 	"github.com/kiloraft/kiloraft/internal/input"
 	"github.com/kiloraft/kiloraft/internal/words"
-	"github.com/kiloraft/kiloraft/placement/catalog"
-	"github.com/kiloraft/kiloraft/placement/pins"
+	"github.com/kiloraft/kiloraft/meta/catalog"
+	"github.com/kiloraft/kiloraft/meta/pins"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

@@ -14,7 +14,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/dropin"
-	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 )
 
 var (
@@ -86,7 +86,7 @@ func TestDoctorAdvisesOnlyWhatExists(t *testing.T) {
 	all := All(cc, nil)
 	cc.Run(t.Context(), all, []string{"--help"}) // gives them their root
 	root := all[0].Root()
-	advice, err := os.ReadFile("../../../../server/doctor/testdata/advice.txt")
+	advice, err := os.ReadFile("../../../../admin/doctor/testdata/advice.txt")
 	if err != nil || len(advice) == 0 {
 		t.Fatal("no advice: ", err)
 	}

@@ -22,7 +22,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/users"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/placement/pins"
+	"github.com/kiloraft/kiloraft/meta/pins"
 )
 
 // remote is the cluster that a command reads and changes.

@@ -6,9 +6,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kiloraft/kiloraft/admin/recovery"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
-	"github.com/kiloraft/kiloraft/server"
 )
 
 const acceptLossWarning = "The store may be missing acknowledged writes and votes. If its node becomes part of a " +
@@ -59,7 +59,7 @@ func acceptLoss(cc *cli.Context, cmd *cobra.Command, store string, yes bool) err
 		return err
 	}
 	if cc.ExpectsCluster() {
-		id, err := server.PeekIdentity(store, keys...)
+		id, err := recovery.PeekIdentity(store, keys...)
 		if err != nil {
 			return fmt.Errorf("cannot check the store against --context: %w; to skip the check, omit --context and "+
 				"unset KILORAFT_CONTEXT", err)
@@ -72,7 +72,7 @@ func acceptLoss(cc *cli.Context, cmd *cobra.Command, store string, yes bool) err
 	if !yes && !cc.Confirmed(ctx, "accept", "to continue") {
 		return errors.New("nothing was done: it was not confirmed")
 	}
-	id, damage, err := server.AcceptLoss(ctx, store, keys...)
+	id, damage, err := recovery.AcceptLoss(ctx, store, keys...)
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kiloraft/kiloraft/admin/recovery"
 	"github.com/kiloraft/kiloraft/api/describe"
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
@@ -17,8 +18,6 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
 	"github.com/kiloraft/kiloraft/internal/words"
-	"github.com/kiloraft/kiloraft/server"
-	"github.com/kiloraft/kiloraft/server/recovery"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage/encryption"
 )
@@ -185,7 +184,7 @@ func recoverShards(ctx context.Context, cc *cli.Context, f *recoverFlags) (err e
 	case f.force && len(f.shards) == 0:
 		return cli.Usagef("--force needs --shard: pass each shard to recover even though it may still have quorum")
 	}
-	store, err := server.OpenOffline(f.store, f.keys...)
+	store, err := recovery.OpenOffline(f.store, f.keys...)
 	if err != nil {
 		return err
 	}
@@ -225,7 +224,7 @@ func recoverShards(ctx context.Context, cc *cli.Context, f *recoverFlags) (err e
 // remainingNodes is the recovery.Cluster that this machine reaches.
 type remainingNodes struct {
 	cc    *cli.Context
-	store *server.Offline
+	store *recovery.Offline
 	join  []string
 }
 

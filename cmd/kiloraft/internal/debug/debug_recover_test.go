@@ -8,11 +8,11 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kiloraft/kiloraft/admin/recovery"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
 	"github.com/kiloraft/kiloraft/node/offline"
-	"github.com/kiloraft/kiloraft/server/recovery"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

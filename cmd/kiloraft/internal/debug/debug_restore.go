@@ -11,14 +11,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kiloraft/kiloraft/admin/recovery"
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
 	"github.com/kiloraft/kiloraft/etcd/datadir"
 	"github.com/kiloraft/kiloraft/internal/words"
-	"github.com/kiloraft/kiloraft/server"
-	"github.com/kiloraft/kiloraft/server/recovery"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 	"github.com/kiloraft/kiloraft/storage/encryption"
@@ -123,7 +122,7 @@ func restore(
 			defer os.RemoveAll(dir)
 		}
 	}
-	copied, err := server.OpenSetAside(dir, storeKeys...)
+	copied, err := recovery.OpenSetAside(dir, storeKeys...)
 	if err != nil {
 		return err
 	}
@@ -203,7 +202,7 @@ func findMembersCopy(
 
 // copyLeftStore sets a stopped store aside if the cluster's meta shard was recovered without it, or else returns "".
 func copyLeftStore(ctx context.Context, cc *cli.Context, store string, keys encryption.Keys) (dir string, err error) {
-	o, err := server.OpenOffline(store, keys...)
+	o, err := recovery.OpenOffline(store, keys...)
 	if err != nil {
 		return "", err
 	}
@@ -224,7 +223,7 @@ func copyLeftStore(ctx context.Context, cc *cli.Context, store string, keys encr
 }
 
 // prepareRestore returns the restore of a copy into the cluster of --endpoints.
-func prepareRestore(ctx context.Context, cc *cli.Context, copied *server.Offline) (job *recovery.Restore, err error) {
+func prepareRestore(ctx context.Context, cc *cli.Context, copied *recovery.Offline) (job *recovery.Restore, err error) {
 	err = cc.WithCluster(ctx, func(ctx context.Context, c *connection.Conn) error {
 		info, err := connection.CallCluster(ctx, c, kiloraftpb.ClusterClient.Info, &kiloraftpb.InfoRequest{})
 		if err == nil {

@@ -5,8 +5,8 @@ import (
 	"io"
 	"strconv"
 
+	"github.com/kiloraft/kiloraft/admin/recovery"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
-	"github.com/kiloraft/kiloraft/server/recovery"
 )
 
 // differingKey is a recovery.DifferingKey as JSON.

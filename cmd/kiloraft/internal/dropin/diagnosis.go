@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/kiloraft/kiloraft/server/tracing"
+	"github.com/kiloraft/kiloraft/rpc/tracing"
 )
 
 // diagnosis configures profiles, the log of slow calls, and tracing. A value that etcd rejects is an error. One that

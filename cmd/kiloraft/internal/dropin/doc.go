@@ -36,7 +36,7 @@
 //
 // The peer URL is the cluster port. That serves keys, so it has TLS also under http://, and a member is a node and
 // an admin there. network/certs/peers.go says which certificates complete the handshake, and
-// server/internal/authn/members.go which of these are members'.
+// rpc/authn/members.go which of these are members'.
 // Members without an authority share a secret, which the cluster seals for whoever listens at a new member's URL.
 //
 // The handshake requires serverAuth unless --peer-cert-allowed-cn or --peer-cert-allowed-hostname is set. There are

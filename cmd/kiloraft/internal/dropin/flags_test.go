@@ -12,7 +12,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/etcd/datadir"
 	"github.com/kiloraft/kiloraft/etcd/member"
-	"github.com/kiloraft/kiloraft/server/tracing"
+	"github.com/kiloraft/kiloraft/rpc/tracing"
 )
 
 func translate(args string, environment ...string) (*Node, error) {

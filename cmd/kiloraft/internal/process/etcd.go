@@ -12,12 +12,12 @@ import (
 
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/dropin"
+	"github.com/kiloraft/kiloraft/etcdapi"
 	"github.com/kiloraft/kiloraft/internal/input"
 	"github.com/kiloraft/kiloraft/internal/spool"
 	"github.com/kiloraft/kiloraft/internal/words"
-	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 	"github.com/kiloraft/kiloraft/server"
-	"github.com/kiloraft/kiloraft/server/etcdapi"
 	"github.com/kiloraft/kiloraft/storage"
 )
 

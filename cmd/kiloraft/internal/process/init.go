@@ -13,7 +13,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/words"
-	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/meta/catalog"
 )
 
 const maxInitialShards = catalog.NewClusterShardsMax

@@ -13,8 +13,8 @@ import (
 
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
+	"github.com/kiloraft/kiloraft/rpc/tracing"
 	"github.com/kiloraft/kiloraft/server"
-	"github.com/kiloraft/kiloraft/server/tracing"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/kit/porttest"
 )

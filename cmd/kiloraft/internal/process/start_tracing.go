@@ -4,7 +4,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
-	"github.com/kiloraft/kiloraft/server/tracing"
+	"github.com/kiloraft/kiloraft/rpc/tracing"
 )
 
 // addTracingFlags adds flags with etcd's names.

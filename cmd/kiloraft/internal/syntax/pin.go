@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/kiloraft/kiloraft/internal/input"
-	"github.com/kiloraft/kiloraft/placement/pins"
+	"github.com/kiloraft/kiloraft/meta/pins"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

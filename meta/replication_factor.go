@@ -1,0 +1,4 @@
+package meta
+
+// ReplicationFactor is the number of voters of a shard, unless the setting placement.replicas has a value.
+const ReplicationFactor = 3

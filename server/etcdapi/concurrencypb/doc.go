@@ -1,5 +1,0 @@
-// Package concurrencypb has the messages of etcd's Lock and Election services. etcd keeps these in the module of its
-// server, which Kiloraft does not require. The names are etcd's, so a program cannot link both.
-package concurrencypb
-
-//go:generate go run -C ../../../tools ./protogen server/etcdapi/concurrencypb/lock.proto server/etcdapi/concurrencypb/election.proto
