@@ -33,7 +33,7 @@ func TestGroupsAlternateAndArePairedByRound(t *testing.T) {
 
 // A counter with a wrong name would only lose its row.
 func TestGroupsReadCountersThatExist(t *testing.T) {
-	page, err := os.ReadFile("../../docs/operating/metrics.md")
+	page, err := os.ReadFile("../../docs/reference/metrics.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -24,7 +24,7 @@ const generatedBelow = "<!-- make generate writes the rest of this page. -->\n"
 // TestManualReference fails if a reference page differs from the code. With -update it writes the pages.
 func TestManualReference(t *testing.T) {
 	for name, tables := range map[string]string{"settings.md": settingsTable(), "metrics.md": metricsTables(scrapeAllMetrics(t))} {
-		file := filepath.Join(moduleRoot, "docs/operating", name)
+		file := filepath.Join(moduleRoot, "docs/reference", name)
 		head, old, _ := strings.Cut(readFile(t, file), generatedBelow)
 		if *update {
 			writeFile(t, file, head+generatedBelow+tables)
