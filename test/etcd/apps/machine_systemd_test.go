@@ -8,7 +8,10 @@ import (
 	"testing"
 )
 
-const replacingPage = "../../../docs/etcd/replacing.md"
+const (
+	replacingPage = "../../../docs/etcd/replacing.md"
+	migratingPage = "../../../docs/etcd/migrating.md"
+)
 
 // TestMachineSystemd takes the package through its life.
 func TestMachineSystemd(t *testing.T) {
@@ -101,9 +104,9 @@ func TestMachineDebianEtcd(t *testing.T) {
 	g.follow(replacingPage, "After a purge of Debian's package", 0)
 	g.expect(get+"; etcdctl get after", row, "stall")
 
-	g.follow(replacingPage, "Roll back", 0)
+	g.follow(migratingPage, "Roll back a takeover", 0)
 	g.run("systemctl stop etcd; rm /etc/systemd/system/etcd.service.d/kiloraft.conf; systemctl daemon-reload")
-	oneMember := regexp.MustCompile(`,m2=\S+`).ReplaceAllString(blockOf(t, replacingPage, "Roll back", 1), "")
+	oneMember := regexp.MustCompile(`,m2=\S+`).ReplaceAllString(blockOf(t, migratingPage, "Roll back a takeover", 1), "")
 	g.run(strings.NewReplacer("etcdutl", "etcdctl", "m1", "guest", "https://10.0.0.1", "http://localhost").Replace(oneMember))
 	g.expect("systemctl start etcd; pgrep -x etcd; "+get+"; etcdctl get after", row, "stall")
 }

@@ -1,6 +1,6 @@
 package apps
 
-// These tests follow "Check" and "Switch" of docs/etcd/replacing.md, with an old release as the etcd in PATH. The
+// These tests follow "Check" and "Switch" of docs/etcd/migrating.md, with an old release as the etcd in PATH. The
 // control starts that release again.
 
 import (

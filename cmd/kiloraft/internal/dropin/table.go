@@ -35,7 +35,7 @@ var table = []row{
 			"disabled, `--listen-client-http-urls` behaves like `--listen-metrics-urls`."},
 	{honoured, "listen-peer-urls=http://localhost:2380 initial-advertise-peer-urls",
 		"Members connect only to the first advertised URL, so Kiloraft opens only the corresponding listen " +
-			"URL. See [The peer port](#the-peer-port)."},
+			"URL. See [The peer port](../etcd/replacing.md#the-peer-port)."},
 	{honoured, "feature-gates set-member-localaddr?",
 		"Only the `SetMemberLocalAddr` feature gate is supported. Other gates are logged and ignored."},
 	{honoured, "listen-metrics-urls",
@@ -76,7 +76,7 @@ var table = []row{
 	{honoured, "log-level=info debug? log-format=json log-outputs=default log-output", ""},
 	{honoured, "max-request-bytes# max-txn-ops#",
 		"These limits are enforced only if you set them. They cannot raise [Kiloraft's own " +
-			"limits](differences.md#limits)."},
+			"limits](../etcd/differences.md#limits)."},
 	{honoured, "warning-apply-duration~ warning-unary-request-duration~",
 		"The lower of the two values is the threshold for [logging slow " +
 			"requests](../operating/slow.md#the-log). The default is 300 ms."},
@@ -90,12 +90,12 @@ var table = []row{
 		"Each sampled request produces [one span](../operating/slow.md#traces)."},
 
 	{own, "check?",
-		"This flag performs a [dry run](#check). You can set it only on the command line."},
+		"This flag performs a [dry run](../etcd/migrating.md#check). You can set it only on the command line."},
 	{own, "memory locality audit-log store-key-file",
 		"These flags work as in `kiloraft start`. Their environment variables use the `KILORAFT_` prefix. " +
 			"You can also set `ETCD_LOCALITY`."},
 	{own, "standby?",
-		"This flag bootstraps a new cluster as a [standby](#members-of-a-standby). You can also set " +
+		"This flag bootstraps a new cluster as a [standby](../etcd/replacing.md#members-of-a-standby). You can also set " +
 			"`KILORAFT_STANDBY` or `ETCD_STANDBY`."},
 	{own, "skip-v2-keys?",
 		"This flag lets a takeover leave behind the keys that were written through the v2 API. You can also set " +

@@ -18,7 +18,7 @@ func TestManualHasTheTable(t *testing.T) {
 	addRow := func(names []string, status, note string) {
 		want += fmt.Sprintf("| %s | %s | %s |\n", strings.Join(names, ", "), status, note)
 	}
-	var ignoredNames, rejectedNames []string // explained in the prose above the table
+	var ignoredNames, rejectedNames []string // explained in prose
 	for _, r := range table {
 		var names []string
 		for d := range r.definitions() {
@@ -37,7 +37,7 @@ func TestManualHasTheTable(t *testing.T) {
 			t.Fatalf("the manual has no row for the treatment %q", r.treatment)
 		}
 	}
-	addRow(ignoredNames, string(ignored), "See [Ignored flags](#ignored-flags).")
+	addRow(ignoredNames, string(ignored), "See [Ignored flags](../etcd/replacing.md#ignored-flags).")
 	addRow(rejectedNames, string(refused), "See [Rejected flags](#rejected-flags).")
-	clitest.CheckGenerated(t, "../../../../docs/etcd/replacing.md", want, *update)
+	clitest.CheckGenerated(t, "../../../../docs/reference/etcd-flags.md", want, *update)
 }
