@@ -20,7 +20,8 @@
 //
 // TestTimeLapse fails if nodes accumulate memory or files. Its load is in time_lapse_laps_linux_test.go.
 //
-// The files manual_*_test.go type the commands of all pages, check their links, and generate the reference pages.
+// The files manual_*_test.go type the commands of all pages, check their links, and generate the reference pages. The
+// runbooks get the machines of manual_machines_linux_test.go.
 //
 // Each cluster has free ports and a temporary folder. Its processes are killed when the test ends,
 // and also if the test process dies. Demos compete for the same ports, so only one test of a demo is parallel.

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -30,13 +31,15 @@ var setUpPages = []string{"README.md", "docs/operating/security.md"}
 // Three things differ. Each page's nodes listen on loopback addresses of their own, so that nothing else is in the way.
 // Benchmarks are small and take a second. `make` and `go` only say what they would do. The test makes no pause that the
 // page does not have.
+//
+// TestManualRunbooks has the runbooks.
 func TestManual(t *testing.T) {
 	cputest.Long(t)
 	t.Parallel()
 	total := 0
 	for i, p := range readPages(t) {
 		lines := p.commands()
-		if total += len(lines); len(lines) == 0 {
+		if total += len(lines); len(lines) == 0 || path.Dir(p.path) == runbooksDir {
 			continue
 		}
 		t.Run(p.path, func(t *testing.T) {
