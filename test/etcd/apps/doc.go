@@ -15,7 +15,7 @@
 //
 // helm*_test.go test the chart of docs/deploy with the commands of docs/operating/helm.md.
 //
-// standby_move_test.go types the move from etcd with which docs/operating/standby.md begins.
+// standby_move_test.go types the move from etcd of docs/etcd/standby.md.
 //
 // The page names fixed ports, and the programs must reach no other host. So the tests run one at a time, and only in a network
 // namespace with nothing but a loopback interface. The command in the folder above installs the programs and makes the namespace.

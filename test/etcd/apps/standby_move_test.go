@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	standbyPage     = "../../../docs/operating/standby.md"
+	standbyPage     = "../../../docs/etcd/standby.md"
 	balancerAddress = "10.0.2.1:2379"
 	etcdAddress     = "10.0.0.1:2379"
 	standbyAddress  = "10.0.1.1:2379"
