@@ -13,7 +13,7 @@ import (
 //
 // The node may be erased as soon as no shard lists it, so by then the others must not need its vote, even if they all
 // crash. A voter becomes a learner by a joint change, and a later entry removes that learner. A replica syncs with
-// this entry that the end of the joint configuration is committed (raftgroup/ready.go), and a majority of the
+// this entry that the end of the joint configuration is committed (raftgroup/round.go), and a majority of the
 // remaining voters has done so when the entry is applied.
 
 // addShrinking demotes those of the voters that must be replaced whose nodes let shards shrink. The last voter stays.

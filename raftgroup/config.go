@@ -42,16 +42,16 @@ type Config struct {
 	// not block.
 	Covers func(id shard.ID, key []byte) bool
 
-	// Spares reports whether a leader sends no entries to its member on a node (spare.go). The other voters must be a
+	// Spares reports whether a leader sends no entries to its member on a node (send.go). The other voters must be a
 	// majority. It must not block.
 	Spares func(id shard.ID, node shard.NodeID) bool
 
-	// ShardBytes estimates the size of a shard, which bounds its log while a member is absent (long_log.go). It is called
+	// ShardBytes estimates the size of a shard, which bounds its log while a member is absent (log.go). It is called
 	// on the group's turn, and must not block.
 	ShardBytes func(id shard.ID) int64
 
 	// SnapshotBytes returns the disk space that a snapshot of a shard takes at least, or 0 if that is not known. It is
-	// announced to the receiver (snapshot_space.go). It must not block.
+	// announced to the receiver (snapshot_limits.go). It must not block.
 	SnapshotBytes func(id shard.ID) uint64
 
 	// SnapshotRest returns the pause after a chunk of a large snapshot to a learner, from the chunk's size and the time
@@ -77,7 +77,7 @@ type Config struct {
 	OnForgotten func(*ForgottenError)
 
 	// RequestsSeen returns a number that changes while clients use the cluster. The node then renews its leases more
-	// often (renewal.go). It must not block.
+	// often (support.go). It must not block.
 	RequestsSeen func() uint64
 
 	// NewestRevision returns a revision below all that are requested after the call, or 0. Roll calls name it, so that
@@ -101,14 +101,14 @@ type Config struct {
 	// SupportDuration is how long a node supports another one after it has heard it (support.go), unless it
 	// finds that the node is gone. No lease is longer. Default 2 s.
 	SupportDuration time.Duration
-	// ElectionTimeout is how long a silent node keeps its leaders at least (suspicion.go, patience.go).
+	// ElectionTimeout is how long a silent node keeps its leaders at least (failover.go, failover.go).
 	// Safety does not depend on it, and nodes need not agree on it. Default: half of SupportDuration.
 	ElectionTimeout time.Duration
 	// WaitsOnlyForMetaLeader gives a long ElectionTimeout the meaning that it has in etcd: all nodes but the meta
 	// shard's leader get at most three quarters of SupportDuration.
 	WaitsOnlyForMetaLeader bool
 
-	LogBytesMax int64 // of one group; see truncate.go; default 4 MiB
+	LogBytesMax int64 // of one group; see log.go; default 4 MiB
 
 	ProposalBytesMax int64 // of the node; past it shard.ErrBusy; default 64 MiB
 	IncomingBytesMax int64 // of the node; past it messages are dropped; default 64 MiB

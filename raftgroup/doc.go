@@ -45,63 +45,63 @@
 //   - Proposals (propose.go): all operations that wait in a group share the next entry, or
 //     the next few if they exceed 1 MiB. These are proposed together, and the next ones only
 //     when they are committed. Large entries are compressed (entry.go).
-//   - Dry runs (dry_run.go): an entry that reads a range or many keys is first applied to a copy of the machine, on a
+//   - Dry runs (apply.go): an entry that reads a range or many keys is first applied to a copy of the machine, on a
 //     pool. Later entries wait for that, but the group takes its turns.
 //   - Leases: nodes support each other (support.go), so replicas can promise to vote for nobody
-//     but their leader (promise.go), and a leader knows when no other can be elected (lease.go).
-//     The lease is much shorter than the support (renewal.go). So a node that is gone loses its support early
-//     (suspicion.go), and its followers elect at once (succession.go). A long election timeout delays that,
-//     for all nodes or only for the meta shard's leader (patience.go).
-//     A node whose answers keep coming late gives up its leaders, unless those of all nodes do (resign.go).
+//     but their leader (lease.go), and a leader knows when no other can be elected (lease.go).
+//     The lease is much shorter than the support (support.go). So a node that is gone loses its support early
+//     (failover.go), and its followers elect at once (failover.go). A long election timeout delays that,
+//     for all nodes or only for the meta shard's leader (failover.go).
+//     A node whose answers keep coming late gives up its leaders, unless those of all nodes do (step_down.go).
 //   - The journal (journal.go): while many groups are awake, the entries of an append batch share one record,
 //     and so do the applied indexes of an apply batch.
 //   - Reads (read.go): the reads of all groups share one roll call, which asks whether the promises are in force
-//     (roll_call.go). If it fails, all reads that wait in a group share one ReadIndex.
+//     (read.go). If it fails, all reads that wait in a group share one ReadIndex.
 //   - Membership (membership.go): one learner is added or removed at a time, or one joint
 //     configuration entered or left. If a joint configuration is not left in time, the
-//     shard's leader leaves it (joint.go).
+//     shard's leader leaves it (membership.go).
 //   - Removal (removal.go): the leader that applies a removal notifies the replica.
-//     A replica that missed the notice inquires (inquiry.go).
-//   - Splits (apply_split.go): each node creates its replica of the child when it applies the
+//     A replica that missed the notice inquires (removal.go).
+//   - Splits (split.go): each node creates its replica of the child when it applies the
 //     split. No data moves and no snapshot is sent.
 //   - Merges (merge.go): each node gives the data of its frozen replica of the right shard to its replica of the
 //     left one when that applies the merge, or installs a snapshot from after it.
-//   - Snapshots (snapshot_send.go, snapshot_receive.go, snapshot_install.go): the content is
+//   - Snapshots (snapshot.go, snapshot.go, snapshot.go): the content is
 //     read when the transport is ready to send it. Large ones are ingested on a queue of
-//     their own while the group is parked. Those to learners may yield to clients (snapshot_yield.go).
-//     One that cannot fit on the receiver's disk is refused before it is sent (snapshot_space.go). The leader keeps
-//     the log for a receiver up to 256 MiB plus twice the bytes sent, as far as its disk allows (truncate.go).
-//   - Long logs (long_log.go, catch_up.go): all replicas keep what an absent member lacks, up to a quarter of the
+//     their own while the group is parked. Those to learners may yield to clients (snapshot_limits.go).
+//     One that cannot fit on the receiver's disk is refused before it is sent (snapshot_limits.go). The leader keeps
+//     the log for a receiver up to 256 MiB plus twice the bytes sent, as far as its disk allows (log.go).
+//   - Long logs (log.go, log.go): all replicas keep what an absent member lacks, up to a quarter of the
 //     shard's size and within a budget of the host. The member gets it in a bounded window.
 //
 // # Invariants
 //
 //   - A vote or an acknowledgement leaves the node only after a sync that began when all
-//     earlier writes of its group had been committed (sync.go).
+//     earlier writes of its group had been committed (round.go).
 //   - An entry's append is in the WAL before its apply. Data and applied index are applied in
 //     one batch (apply.go).
-//   - A worker applies an entry that may take long only after a dry run has done its long reads (dry_run.go).
+//   - A worker applies an entry that may take long only after a dry run has done its long reads (apply.go).
 //   - A replica's records are written on its own group's turn only. The exceptions hold neither term nor vote: the
-//     first state of a split's child (apply_split.go), the tombstone of an absorbed replica (merge.go), and what its
+//     first state of a split's child (split.go), the tombstone of an absorbed replica (merge.go), and what its
 //     worker moves out of the journal between rounds (journal.go).
 //   - A read is confirmed by a roll call, or by a ReadIndex that was requested after it arrived, and only
 //     while this replica leads and has applied an entry of its term (read.go). A lease confirms it only if the read or
 //     the node trusts the clock.
-//   - Sleep never confirms a read: raft gets no context of a heartbeat that it has not made (sleep_round.go).
-//   - A message or an entry that raft has got never changes (message_fields.go).
+//   - Sleep never confirms a read: raft gets no context of a heartbeat that it has not made (sleep.go).
+//   - A message or an entry that raft has got never changes (message.go).
 //   - While a leader has a lease, no leader of a later term is elected. This relies on clocks that run
 //     at most 8 % fast or slow, and on nothing else about time (support.go). Neither a refused connection nor
-//     the election timeout shortens a lease that was granted (suspicion.go).
+//     the election timeout shortens a lease that was granted (failover.go).
 //   - A voter is demoted by a joint change before it is removed (membership.go).
 //   - Candidates and voters tell each other what is committed, so that no failure leaves a majority
-//     that disagrees about the configuration (commit_by_vote.go).
+//     that disagrees about the configuration (membership.go).
 //   - A replica is removed only on evidence that stays true forever. Its replica tombstone keeps
 //     delayed messages from creating it again without its votes (removal.go).
 //   - Index, term, configuration and data of a snapshot are read from one view of the engine.
 //     Term and vote are durable before the snapshot is installed.
 //   - Every MsgSnap of raft ends in a report to raft.
 //   - After a failed write to the engine no group makes another step.
-//   - A panic of raft stops one replica, and nothing else. A log that raft refuses makes Load fail (broken.go).
+//   - A panic of raft stops one replica, and nothing else. A log that raft refuses makes Load fail (raftnode.go).
 //   - A store that is found to lack an acknowledged entry votes and acknowledges no more (forgotten.go).
 //
 // # Limits
@@ -116,15 +116,15 @@
 // # Reading order
 //
 //   - group.go, host.go, machine.go: the types
-//   - round.go, worker.go, mailbox.go, turn.go, ready.go, sync.go, defer_apply.go, apply.go: a round
-//   - propose.go, entry.go, read.go, roll_call.go: writes and reads of clients
-//   - support.go, promise.go, lease.go, sleep.go, sleep_round.go, steady.go, steady_clock.go: why most groups send
+//   - round.go, host.go, mailbox.go, round.go, round.go, round.go, apply.go, apply.go: a round
+//   - propose.go, entry.go, read.go, read.go: writes and reads of clients
+//   - support.go, lease.go, lease.go, sleep.go, sleep.go, steady.go, steady.go: why most groups send
 //     nothing
-//   - renewal.go, suspicion.go, succession.go, patience.go, full_link.go: failover
-//   - settled.go: how an idle leader is confirmed without a turn
-//   - replicas.go, membership.go, joint.go, commit_by_vote.go, followers.go, transfer.go,
-//     removal.go, inquiry.go, apply_split.go, merge.go: what placement asks for
-//   - snapshot_send.go, snapshot_receive.go, snapshot_install.go, truncate.go, spare.go: followers
+//   - support.go, failover.go, failover.go, failover.go, step_down.go: failover
+//   - read.go: how an idle leader is confirmed without a turn
+//   - replicas.go, membership.go, membership.go, membership.go, replicas.go, transfer.go,
+//     removal.go, removal.go, split.go, merge.go: what placement asks for
+//   - snapshot.go, snapshot.go, snapshot.go, log.go, send.go: followers
 //     that lag behind
 //   - message.go, send.go, receive.go: bytes between nodes
 //
@@ -137,8 +137,8 @@
 //
 // An append uses raft's RejectHint field to carry the index up to which all replicas have the log. Heartbeats
 // carry the index too, and 0 means unknown. This tells the followers of an idle shard when they may truncate a long log
-// (long_log.go). Since cluster version 15, the header of a large snapshot has its size in that field, and 0 means
-// unknown (snapshot_space.go).
+// (log.go). Since cluster version 15, the header of a large snapshot has its size in that field, and 0 means
+// unknown (snapshot_limits.go).
 //
 // # Terms
 //

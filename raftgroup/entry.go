@@ -29,7 +29,7 @@ func appendOperation(b []byte, p *Proposal) []byte {
 }
 
 // compressEntry returns the data of an entry in the form in which it is proposed. Urgent entries are never compressed.
-// So a follower knows that a compressed one may wait (defer_apply.go), and decodes it only once.
+// So a follower knows that a compressed one may wait (apply.go), and decodes it only once.
 func (g *Group) compressEntry(c *entrycompression.Compressor, data []byte) []byte {
 	compressed, ok := c.Compress(data)
 	if !ok || !g.operationsMayWait(data) {

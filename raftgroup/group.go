@@ -14,7 +14,7 @@ import (
 
 // Group is the raft state of one replica on this node. Its exported methods are safe for
 // concurrent use and never block: they put something into the group's mailbox, which the
-// group's next turn processes (turn.go).
+// group's next turn processes (round.go).
 type Group struct {
 	host    *Host
 	worker  *worker

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/internal/require"
@@ -38,7 +39,7 @@ type Host struct {
 	tickQueue    env.Queue
 
 	// createMu serializes the creation and the removal of groups. It guards reservedChildren:
-	// the shards of which a split is about to create a replica on this node (apply_split.go).
+	// the shards of which a split is about to create a replica on this node (split.go).
 	createMu         sync.Mutex
 	reservedChildren map[shard.ID]bool
 	// ingesting is held for reading while a large snapshot is ingested, so that Close can
@@ -255,4 +256,204 @@ func (h *Host) tick() {
 	h.support.tick()
 	h.sleepers.tick()
 	h.sleepers.nextTick()
+}
+
+// worker runs the rounds of the groups that belong to it. A round is one step on the worker's
+// queue, submitted while the run queue is not empty.
+//
+// Invariant: a group is in at most one of three places: its worker's run queue, a round, or
+// parked while a large snapshot is installed. Exactly then its mailbox's queued flag is set.
+// A goroutine that puts something into a mailbox whose flag is clear sets the flag and enqueues
+// the group. A round clears the flag under the mailbox's lock, and only if the mailbox is empty.
+// So no wake-up is lost or doubled. Only some acknowledgements to a steady leader wait for other mail (steady.go).
+type worker struct {
+	host  *Host
+	lane  int // of the engine's sync completions: those of one lane are in order
+	queue env.Queue
+	step  func()
+
+	reached atomic.Uint64 // the last request for support that was asked when this worker ran (support.go)
+
+	mu        sync.Mutex // guards what follows
+	urgent    groupQueue // the meta shard: everything else depends on it
+	ordinary  groupQueue
+	submitted bool // a round is on the queue or running
+
+	// running is held for a whole round, so that Close can wait for it.
+	running sync.Mutex
+	stopped bool // guarded by running
+	round   round
+	journal workerJournal
+
+	waiting      []*Group // with committed entries that wait; guarded by running, like waitingBytes
+	waitingBytes int64
+
+	stopwatch func() time.Duration // cheaper than the clock of env: each round reads it twice
+	busy      atomic.Int64         // nanoseconds for which rounds have run
+}
+
+func newWorker(h *Host, lane int, queue env.Queue) *worker {
+	w := &worker{host: h, lane: lane, queue: queue, stopwatch: env.Stopwatch(h.env)}
+	w.step = w.runRound
+	w.round.worker = w
+	w.journal = newWorkerJournal(&h.cfg, lane)
+	return w
+}
+
+// enqueue puts a group whose queued flag was just set into the run queue.
+func (w *worker) enqueue(g *Group) {
+	w.mu.Lock()
+	if g.shard == shard.MetaID {
+		w.urgent.push(g)
+	} else {
+		w.ordinary.push(g)
+	}
+	submit := !w.submitted
+	w.submitted = true
+	w.mu.Unlock()
+	if submit {
+		w.queue.Submit(w.step)
+	}
+}
+
+// takeGroups appends to groups the next ones of the run queue, urgent ones first, up to
+// roundGroupsMax.
+func (w *worker) takeGroups(groups []*Group) []*Group {
+	w.mu.Lock()
+	for len(groups) < roundGroupsMax {
+		g := w.urgent.pop()
+		if g == nil {
+			g = w.ordinary.pop()
+		}
+		if g == nil {
+			break
+		}
+		groups = append(groups, g)
+	}
+	w.mu.Unlock()
+	return groups
+}
+
+// backlog returns the number of groups in the run queue.
+func (w *worker) backlog() int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.urgent.len() + w.ordinary.len()
+}
+
+func (w *worker) runRound() {
+	w.running.Lock()
+	if w.stopped {
+		w.running.Unlock()
+		return
+	}
+	began := w.stopwatch()
+	w.round.run()
+	w.scheduleJournal()
+	w.busy.Add(int64(w.stopwatch() - began))
+	w.running.Unlock()
+
+	w.mu.Lock()
+	more := w.urgent.len()+w.ordinary.len() > 0
+	w.submitted = more
+	w.mu.Unlock()
+	if more {
+		w.queue.Submit(w.step)
+	}
+}
+
+// groupQueue is a FIFO that reuses its memory.
+type groupQueue struct {
+	groups []*Group
+	head   int
+}
+
+func (q *groupQueue) len() int { return len(q.groups) - q.head }
+
+func (q *groupQueue) push(g *Group) {
+	if len(q.groups) == cap(q.groups) && q.head > len(q.groups)/2 {
+		n := copy(q.groups, q.groups[q.head:])
+		clear(q.groups[n:])
+		q.groups, q.head = q.groups[:n], 0
+	}
+	q.groups = append(q.groups, g)
+}
+
+func (q *groupQueue) pop() *Group {
+	if q.head == len(q.groups) {
+		q.groups, q.head = q.groups[:0], 0
+		return nil
+	}
+	g := q.groups[q.head]
+	q.groups[q.head] = nil
+	q.head++
+	return g
+}
+
+// HostStats are counters since the host was created, except where they say otherwise.
+type HostStats struct {
+	Rounds, GroupsInRounds, SyncedRounds, Entries, Operations, Messages, MessagesDropped, ReadIndexes, Reads uint64
+
+	Readies uint64 // taken from all groups
+	Ticks   uint64 // turns in which a group took ticks
+	// Elections counts those that replicas of this host called because they heard no leader.
+	// Transfers of leadership do not count.
+	Elections uint64
+	// Resignations counts how often this node has given up its leaders because its answers came late.
+	Resignations uint64
+	// Sleeps counts how often groups have fallen asleep, Asleep those that sleep now.
+	Sleeps uint64
+	Asleep int64
+
+	SnapshotsSent      uint64
+	SnapshotsFailed    uint64 // to be sent
+	SnapshotsInstalled uint64
+	SnapshotsDiscarded uint64 // received whole or in part, and not installed
+	SnapshotsOut       int64  // waiting or being sent now
+	SnapshotsIn        int64  // being received or installed now
+
+	ReplicasRemoved  uint64 // from this node
+	RemovalNotices   uint64 // sent to replicas of other nodes
+	RemovalInquiries uint64 // sent by replicas of this node that knew no leader
+	ChildrenCreated  uint64 // replicas that splits have created
+
+	ProposalBytes, IncomingBytes, JournalBytes int64 // in use now
+}
+
+type hostCounters struct {
+	rounds, groupsInRounds, syncedRounds, entries, operations          atomic.Uint64
+	messages, messagesDropped, readIndexes, reads, readies, elections  atomic.Uint64
+	sleeps, resignations, ticks                                        atomic.Uint64
+	snapshotsSent, snapshotsFailed                                     atomic.Uint64
+	snapshotsInstalled, snapshotsDiscarded                             atomic.Uint64
+	replicasRemoved, removalNotices, removalInquiries, childrenCreated atomic.Uint64
+}
+
+// Stats returns the host's counters. Operations/Entries is the number of operations that share an
+// entry, and GroupsInRounds/Rounds that of groups that share a round.
+func (h *Host) Stats() HostStats {
+	c := &h.stats
+	return HostStats{
+		Rounds: c.rounds.Load(), GroupsInRounds: c.groupsInRounds.Load(), SyncedRounds: c.syncedRounds.Load(),
+		Entries: c.entries.Load(), Operations: c.operations.Load(),
+		Messages: c.messages.Load(), MessagesDropped: c.messagesDropped.Load(),
+		ReadIndexes: c.readIndexes.Load(), Reads: c.reads.Load(), Readies: c.readies.Load(), Elections: c.elections.Load(), Sleeps: c.sleeps.Load(), Asleep: h.sleepers.count(),
+		SnapshotsSent: c.snapshotsSent.Load(), SnapshotsFailed: c.snapshotsFailed.Load(),
+		SnapshotsInstalled: c.snapshotsInstalled.Load(), SnapshotsDiscarded: c.snapshotsDiscarded.Load(),
+		SnapshotsOut: h.snapshotsOut.Load(), SnapshotsIn: h.snapshotsIn.Load(),
+		ReplicasRemoved: c.replicasRemoved.Load(), RemovalNotices: c.removalNotices.Load(),
+		RemovalInquiries: c.removalInquiries.Load(), ChildrenCreated: c.childrenCreated.Load(),
+		Ticks:         c.ticks.Load(),
+		Resignations:  c.resignations.Load(),
+		ProposalBytes: h.proposalBytes.Load(), IncomingBytes: h.incomingBytes.Load(), JournalBytes: h.journalBytes(),
+	}
+}
+
+// WorkersBusy returns for how long each worker has run rounds. Unlike Stats it visits no group.
+func (h *Host) WorkersBusy() []time.Duration {
+	busy := make([]time.Duration, len(h.workers))
+	for i, w := range h.workers {
+		busy[i] = time.Duration(w.busy.Load())
+	}
+	return busy
 }

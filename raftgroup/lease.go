@@ -3,11 +3,138 @@ package raftgroup
 import (
 	"time"
 
+	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
 	"github.com/kiloraft/kiloraft/shard"
 )
+
+// promise is what a replica has promised to the leader that it follows: to vote for nobody else, and
+// not to campaign, while this node supports the leader's node in one epoch (support.go). Learners and
+// replicas without a state promise, too: to the leader they may be voters.
+//
+// A promise is made on the group's turn, with every append and heartbeat. The answer tells the leader
+// the epoch. It ends
+//
+//   - when its epoch ends,
+//   - when the replica follows a later leader,
+//   - when the leader releases it, because it does not lead any more (lease.go),
+//   - or when a vote request proves that the leader's time is over: the leader has ordered another
+//     replica to take over, or the candidate has an entry of a later term.
+//
+// raft has a similar rule of its own. A follower refuses votes for an election timeout after it has
+// heard a leader. That timeout is counted in ticks, and a replica with a promise gets none. So the end
+// of a promise makes raft forget the leader.
+type promise struct {
+	term   uint64 // 0: there is none
+	leader shard.ReplicaID
+	node   shard.NodeID
+	epoch  uint64
+
+	preVote *raftpb.Message // a request that waits for the end of the promise (failover.go); may be nil
+}
+
+// promiseTo is called after a message was stepped. A message of the leader renews the promise. epoch is
+// the one in which this node supported the sender's node when the message arrived; 0 if it did not.
+func (g *Group) promiseTo(m *raftpb.Message, node shard.NodeID, epoch uint64) {
+	switch m.GetType() {
+	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgSnap:
+	default:
+		return
+	}
+	st := g.raft.BasicStatus()
+	if st.RaftState != raft.StateFollower || st.Term != m.GetTerm() || st.Lead != m.GetFrom() {
+		return
+	}
+	g.standAt = 0
+	switch {
+	case g.promise.term == m.GetTerm() && epoch < g.promise.epoch:
+		// The message has waited on a replaced connection. The leader counts on the newer epoch, so the promise stays.
+	case epoch != 0:
+		g.promise = promise{term: m.GetTerm(), leader: shard.ReplicaID(m.GetFrom()), node: node, epoch: epoch}
+	case g.promise.term < m.GetTerm():
+		g.promise = promise{}
+	}
+}
+
+// promisedIn returns the epoch that an answer to the leader carries; 0 if the replica has promised
+// nothing to the receiver. It is determined on the group's turn, and not when the answer leaves after a
+// sync: in the meantime the replica may have voted for another.
+func (p *promise) promisedIn(m *raftpb.Message) uint64 {
+	if (m.GetType() == raftpb.MsgAppResp || m.GetType() == raftpb.MsgHeartbeatResp) && p.term == m.GetTerm() && uint64(p.leader) == m.GetTo() {
+		return p.epoch
+	}
+	return 0
+}
+
+// bound reports whether the replica's promise is in force.
+func (g *Group) bound() bool {
+	return g.promise.term != 0 && g.host.support.epochOf(g.promise.node) == g.promise.epoch
+}
+
+// mayAnswer is called before a message is stepped. It returns false for a vote request that this replica
+// must not answer, or a pre-vote that it must not count. Votes that raft refuses need no protection.
+func (g *Group) mayAnswer(m *raftpb.Message) bool {
+	p := g.promise
+	switch m.GetType() {
+	case raftpb.MsgTimeoutNow:
+		if p.term != 0 && m.GetTerm() >= p.term {
+			g.endPromise()
+		}
+		return !g.host.support.resigned.Load() // it would step down at once
+	case raftpb.MsgPreVoteResp: // a campaign from before the resignation would depose the successor
+		g.standAgainIfOutdated(m)
+		return !g.host.support.resigned.Load()
+	case raftpb.MsgVote, raftpb.MsgPreVote:
+	default:
+		return true
+	}
+	if g.host.support.silent() && !isForced(m) {
+		return false
+	}
+	if _, leads := g.raft.leads(); leads || p.term == 0 {
+		g.heardCandidate(m)
+		return true
+	}
+	over := m.GetTerm() > p.term && (isForced(m) || m.GetLogTerm() > p.term)
+	if !over && g.bound() {
+		// The promise is about to end if the leader is missed, or if its own request has overtaken its release.
+		if m.GetType() == raftpb.MsgPreVote && (g.host.support.isMissed(p.node) || shard.ReplicaID(m.GetFrom()) == p.leader) {
+			g.promise.preVote = m
+		}
+		return false
+	}
+	g.replaceSuspectedLeader()
+	g.heardCandidate(m)
+	g.endPromise()
+	return true
+}
+
+// transferContext marks the vote requests of a replica that its leader has ordered to take over. raft
+// does not export it.
+const transferContext = "CampaignTransfer"
+
+func isForced(m *raftpb.Message) bool { return string(m.Context) == transferContext }
+
+// mayCampaign reports whether the replica has promised nothing that forbids an election.
+func (g *Group) mayCampaign() bool { return !g.host.support.silent() && !g.bound() }
+
+// campaign makes the replica stand for election, if it may.
+func (g *Group) campaign() error {
+	if !g.mayCampaign() || g.host.support.resigned.Load() {
+		return nil
+	}
+	return g.raft.Campaign()
+}
+
+// endPromise frees the replica to vote and to campaign.
+func (g *Group) endPromise() {
+	g.promise = promise{}
+	g.wakeUp()
+	g.unsteady()
+	_ = g.raft.ForgetLeader() // an error is returned by leaders alone
+}
 
 // leadershipTerms is what a replica knows of its own time as a leader.
 //
@@ -16,7 +143,7 @@ import (
 //
 //   - raft says that it leads, and it has applied an entry of its term;
 //   - a majority has promised in this term to vote for nobody else, itself included, and the nodes of
-//     that majority have granted this node leases in the epochs of their promises (renewal.go);
+//     that majority have granted this node leases in the epochs of their promises (support.go);
 //   - it has not ordered another replica to take over in this term: the order may arrive at any time.
 //
 // The majority is looked for anew each time, in the configuration that is applied now, and in both of its
@@ -32,9 +159,27 @@ type leadershipTerms struct {
 	led          uint64 // the last term in which this replica has sent something as a leader
 	leaderless   uint64 // ticks since this replica has known a leader
 	unsupported  uint64 // ticks for which this leader's node has lacked the support of a majority
-	unanswered   int    // ticks since a quorum has last counted as active in raft (full_link.go)
+	unanswered   int    // ticks since a quorum has last counted as active in raft (step_down.go)
 	released     uint64 // the last term that was released
 	transferTerm uint64 // the last term in which a transfer began
+}
+
+// heardPromise notes the epoch in which the sender of an answer has promised not to vote for another. round is
+// the result of takeRound.
+func (g *Group) heardPromise(m *raftpb.Message, epoch uint64, round []byte) {
+	if m.GetType() != raftpb.MsgHeartbeatResp && m.GetType() != raftpb.MsgAppResp || epoch == 0 {
+		return
+	}
+	term, leads := g.raft.leads()
+	r := g.replicas.find(shard.ReplicaID(m.GetFrom()))
+	if !leads || m.GetTerm() != term || r == nil {
+		return
+	}
+	if r.promisedTerm != term {
+		r.promisedTerm, r.promisedEpoch = term, 0
+	}
+	r.promisedEpoch = max(r.promisedEpoch, epoch)
+	g.heardRound(r, round, epoch)
 }
 
 // hasLease reports whether no other replica can lead now.
@@ -87,130 +232,4 @@ func (s *nodeSupport) hasQuorumBy(lasts epochAt, promises []rollcall.Promise, no
 		current, supported := lasts(p.Node, now)
 		return supported && p.Epoch == current
 	})
-}
-
-// quorum counts the voters of one half of a configuration.
-type quorum struct{ voters, promised int }
-
-func (q *quorum) add(promised bool) {
-	q.voters++
-	if promised {
-		q.promised++
-	}
-}
-
-func (q *quorum) complete() bool { return q.promised > q.voters/2 }
-
-// heardPromise notes the epoch in which the sender of an answer has promised not to vote for another. round is
-// the result of takeRound.
-func (g *Group) heardPromise(m *raftpb.Message, epoch uint64, round []byte) {
-	if m.GetType() != raftpb.MsgHeartbeatResp && m.GetType() != raftpb.MsgAppResp || epoch == 0 {
-		return
-	}
-	term, leads := g.raft.leads()
-	r := g.replicas.find(shard.ReplicaID(m.GetFrom()))
-	if !leads || m.GetTerm() != term || r == nil {
-		return
-	}
-	if r.promisedTerm != term {
-		r.promisedTerm, r.promisedEpoch = term, 0
-	}
-	r.promisedEpoch = max(r.promisedEpoch, epoch)
-	g.heardRound(r, round, epoch)
-}
-
-// noteLeading is called before a message leaves. Whoever takes an append or a heartbeat promises to vote for
-// nobody but its sender, even if that was elected and deposed in this very turn.
-func (g *Group) noteLeading(m *raftpb.Message) {
-	if m.GetType() == raftpb.MsgApp || m.GetType() == raftpb.MsgHeartbeat {
-		g.terms.led = max(g.terms.led, m.GetTerm())
-	}
-}
-
-// releaseIfLeaderless is called with every tick of a replica that does not lead and is free to vote. If it led
-// once and has known no leader for a while, it releases all members, with every election timeout. The first time
-// it campaigns, too, and returns true. While a successor is being elected it must not: it would compete with it.
-func (g *Group) releaseIfLeaderless() (campaigned bool) {
-	t, cfg := &g.terms, &g.host.cfg
-	if t.led == 0 || g.stopped == nil && g.raft.BasicStatus().Lead != 0 {
-		t.leaderless = 0
-		return false
-	}
-	t.leaderless++
-	first := t.released != t.led && t.leaderless > uint64(cfg.HeartbeatTicks)
-	again := t.leaderless%uint64(cfg.ElectionTicks) == 0
-	if !first && !again {
-		return false
-	}
-	g.sendRelease()
-	if first && g.stopped == nil {
-		_ = g.campaign() // raft refuses learners
-		return true
-	}
-	return false
-}
-
-// sendRelease tells all members that this replica does not lead any more.
-func (g *Group) sendRelease() {
-	t := &g.terms
-	t.released = t.led
-	for _, m := range *g.replicas.nodes.Load() {
-		if m.replica != g.replica {
-			g.host.transport.Send(m.node, releaseBytesMax, func(frame []byte) []byte {
-				return appendRelease(frame, g.shard, g.replica, t.led)
-			})
-		}
-	}
-}
-
-// released ends the promise to a replica that does not lead any more, in the given term and all before.
-func (g *Group) released(leader shard.ReplicaID, term uint64) {
-	if p := g.promise; p.term != 0 && p.leader == leader && p.term <= term {
-		g.endPromise()
-		g.standInTurn(leader, standPause) // the replica that has led stands first, and wins if it hears the others
-		if p.preVote != nil {
-			_ = g.raft.Step(p.preVote) // an error means that the sender is not a member here
-		}
-	}
-}
-
-// stepDownIfUnsupported is called with every tick of a leader. It waits for longer than the time between two requests
-// for support. raft's own check of the quorum takes up to two election timeouts, and is content with late answers.
-func (g *Group) stepDownIfUnsupported() {
-	var voters quorum
-	for _, r := range g.replicas.all {
-		if r.role.staysVoter() {
-			voters.add(!g.host.support.hasRunOut(r.node))
-		}
-	}
-	t, cfg := &g.terms, &g.host.cfg
-	t.unsupported++
-	if voters.complete() {
-		t.unsupported = 0
-	}
-	resigned := g.host.support.resigned.Load() && voters.voters > 1
-	if resigned || t.unsupported > uint64(max(cfg.ElectionTicks/2, int(cfg.SupportDuration/supportRequests/cfg.Tick))) {
-		t.unsupported = 0
-		g.leaveTerm()
-	}
-}
-
-// leaveTerm makes this leader step down. After a transfer that has failed, the term will never have a lease. A
-// response of a later term is how raft learns that its own is over.
-//
-// The replica releases its followers and campaigns with the next tick. The last heartbeats of the term may leave
-// at the end of this turn, and would bind them again.
-func (g *Group) leaveTerm() {
-	term, leads := g.raft.leads()
-	if !leads {
-		return
-	}
-	for _, r := range g.replicas.all {
-		if r.id != g.replica && r.role != 0 {
-			_ = g.raft.Step(newMessage(messageFields{kind: raftpb.MsgHeartbeatResp, from: uint64(r.id), to: uint64(g.replica),
-				term: term + 1}))
-			break
-		}
-	}
-	g.terms.leaderless = uint64(g.host.cfg.HeartbeatTicks)
 }

@@ -10,7 +10,7 @@ import (
 
 // raftLogger implements raft.Logger. raft logs every transition of every group at Info, so these
 // messages are dropped. Warnings and errors are logged at Debug. A panic stops the
-// replica (broken.go).
+// replica (raftnode.go).
 type raftLogger struct {
 	log     *slog.Logger
 	shard   shard.ID

@@ -59,7 +59,7 @@ type Machine interface {
 	MayWait(op []byte) bool
 
 	// Effort says how long it may take to apply an operation next. Unless it is Quick, the group makes a dry run of
-	// its entry first (dry_run.go).
+	// its entry first (apply.go).
 	Effort(op []byte) Effort
 
 	// NewDryRun returns a dry run that begins with the published state.

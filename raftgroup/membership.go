@@ -3,6 +3,7 @@ package raftgroup
 import (
 	"fmt"
 
+	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
@@ -190,4 +191,171 @@ func (g *Group) applyMembership(b *storage.Batch, w *applyWork, at Position, e *
 		}
 	}
 	return nil
+}
+
+// A joint configuration needs two majorities, so it must not last. The node that asked
+// for it is expected to leave it, but may have failed. So after an election timeout the
+// shard's leader leaves it by itself.
+//
+// A leader that ceases to vote when the joint configuration is left must not do that: it would
+// lead a shard in which it has no vote. It hands leadership over first, and without delay, to a
+// replica that stays a voter.
+
+// jointConfiguration is a leader's way out of a joint configuration.
+type jointConfiguration struct {
+	active        bool   // the applied configuration is joint
+	leavableSince uint64 // the group's clock since which this leader could have left it
+	handover      handover
+}
+
+// update notes whether the applied configuration is joint.
+func (j *jointConfiguration) update(joint bool, clock uint64) {
+	if joint && !j.active {
+		j.leavableSince, j.handover = clock, handover{}
+	}
+	j.active = joint
+}
+
+// leaveJoint is called with every tick.
+func (g *Group) leaveJoint() {
+	if !g.joint.active {
+		return
+	}
+	term, leads := g.raft.leads()
+	if !leads || g.mayHoldChange(term) || g.transfer != nil {
+		g.joint.leavableSince = g.clock
+		return
+	}
+	timeout := uint64(g.host.cfg.ElectionTicks)
+	if p := g.replicas.find(g.replica); p == nil || p.role == role(shard.Outgoing) {
+		if target := g.transferTarget(); target != 0 && g.clock >= g.joint.handover.nextAt {
+			g.joint.handover.tried(target, g.clock, timeout)
+			g.startTransfer(target, func(error) {}) // if it fails another target is tried
+		}
+		return
+	}
+	if g.clock-g.joint.leavableSince < timeout {
+		return
+	}
+	g.joint.leavableSince = g.clock
+	d := g.machine.Descriptor()
+	m := &shard.MembershipChange{Shard: g.shard, Epoch: d.Epoch, Changes: []shard.Change{{Kind: shard.LeaveJoint}}}
+	g.proposeMembership(term, m, func(err error) {
+		if err != nil {
+			g.host.log.Info("cannot leave the joint configuration yet", "shard", uint64(g.shard), "error", err)
+		}
+	})
+}
+
+// handover is a leader's attempts to hand over leadership before it leaves a joint
+// configuration. A target that only this leader can hear looks as good as any other, and wins
+// no election. This leader would win the next one, and must choose another target then.
+type handover struct {
+	lastTarget shard.ReplicaID // 0: none was tried
+	nextAt     uint64          // the group's clock at which the next target may be tried
+	backoff    uint64          // ticks
+}
+
+// handoverBackoffTimeouts is the longest pause between two attempts, in election timeouts. An
+// attempt that fails costs the shard an election.
+const handoverBackoffTimeouts = 16
+
+func (h *handover) tried(target shard.ReplicaID, clock, timeout uint64) {
+	h.lastTarget = target
+	h.backoff = min(max(2*h.backoff, timeout), handoverBackoffTimeouts*timeout)
+	h.nextAt = clock + h.backoff
+}
+
+// transferTarget returns a voter that stays a voter and is caught up, or 0 if there is none.
+//
+// The first target is one that was a voter before, if there is any. A learner that has not
+// applied the joint configuration yet does not know that it may campaign, and how far it has
+// applied is not known here. Among equals the one with the longest log is first. If it fails
+// the others take turns in order of ID.
+func (g *Group) transferTarget() (best shard.ReplicaID) {
+	f := g.followers()
+	last := g.joint.handover.lastTarget
+	for _, p := range g.replicas.all {
+		if p.id == g.replica || !p.role.staysVoter() || !f.isCaughtUp(p.id) {
+			continue
+		}
+		switch {
+		case best == 0,
+			last == 0 && f.isBetterTarget(&p, g.replicas.find(best)),
+			last != 0 && p.id-last-1 < best-last-1: // wraps: IDs above last come first
+			best = p.id
+		}
+	}
+	return best
+}
+
+// isBetterTarget reports whether a is a better first target than b.
+func (f *followers) isBetterTarget(a, b *knownReplica) bool {
+	if aVoted, bVoted := a.role == role(shard.Voter), b.role == role(shard.Voter); aVoted != bVoted {
+		return aVoted
+	}
+	return f.progress[a.id].Match > f.progress[b.id].Match
+}
+
+// A replica uses a new configuration when it knows that the change is committed. So for a moment
+// some replicas use the old one and some the new one. If the leader dies then, the two may block
+// each other for ever. Replicas 1, 2 and 3 vote, 4 replaces 3, and leader 1 dies just after the
+// joint configuration was left:
+//
+//	replica   last entry             knows that the leave is committed
+//	2 and 4   the leave              no: each needs a majority of 1, 2, 3 too, so the vote of 3
+//	3         one after the leave    yes: it is a learner, never stands, and refuses shorter logs
+//
+// A promoted learner with the longest log blocks the others likewise, if it does not know yet that
+// it may stand.
+//
+// Invariant: a candidate and those whom it asks for their votes tell each other up to where the
+// log is committed. That an entry is committed stays true for ever, whoever says it. So if one of
+// the living replicas knows that the change is committed, the one with the longest log learns it.
+// It stands then, and needs no vote of a replica that has left. If none knows, all use the old
+// configuration, and the one with the longest log wins there.
+//
+// The rejected alternative: the leader sends replica 3 no entry after the leave until a majority of
+// the new voters has one. That is not enough if leaders change. A new leader that does not know
+// that the leave is committed needs the acknowledgements of replica 3, and so has to send it
+// entries. TiKV's raft-rs does as we do (maybe_commit_by_vote).
+
+// tellCommitted adds the applied position to a vote message. raft uses neither field there.
+func (g *Group) tellCommitted(m *raftpb.Message) {
+	if isVote(m.GetType()) {
+		m.Commit, m.RejectHint = new(g.applied.Index), new(g.applied.Term)
+	}
+}
+
+func isVote(t raftpb.MessageType) bool {
+	switch t {
+	case raftpb.MsgVote, raftpb.MsgPreVote, raftpb.MsgVoteResp, raftpb.MsgPreVoteResp:
+		return true
+	}
+	return false
+}
+
+// learnCommitted follows the processing of a vote message. Only a replica whose configuration may
+// hinder an election uses what it is told: one in a joint configuration, or a learner. Others go
+// on as usual: a candidate often knows less than its voters, and wins nevertheless.
+func (g *Group) learnCommitted(m *raftpb.Message) {
+	st := g.raft.BasicStatus()
+	if !isVote(m.GetType()) || m.GetCommit() <= st.Commit || st.RaftState == raft.StateLeader {
+		return
+	}
+	own := g.replicas.find(g.replica)
+	if own == nil || !g.joint.active && own.role != role(shard.Learner) {
+		return
+	}
+	if term, err := g.log.Term(m.GetCommit()); err != nil || term != m.GetRejectHint() {
+		return // the entry is not in this log, so others will win
+	}
+	// An append without entries is how raft learns of a commit. The sender does not lead, so raft
+	// has to forget it as the leader. If there is a leader, raft knows it again after a heartbeat.
+	_ = g.raft.Step(newMessage(messageFields{kind: raftpb.MsgApp, from: m.GetFrom(), to: m.GetTo(), term: st.Term,
+		index: m.GetCommit(), logTerm: m.GetRejectHint(), commit: m.GetCommit()}))
+	_ = g.raft.ForgetLeader()
+	if st.RaftState != raft.StateFollower {
+		g.Campaign() // again, when the change is applied
+	}
 }

@@ -23,10 +23,10 @@ import (
 //	          flagRemovalNotice: shard, removed replica, lowest replica that may follow it
 //	          flagRemovalInquiry: shard, replica that asks whether it was removed
 //	          flagSupportRequest: incarnation of the sender, time at the sender; it is only decoded
-//	          flagLeaseRequest: the same and a lease (renewal.go)
-//	          flagMissed: a node that the sender misses (suspicion.go)
+//	          flagLeaseRequest: the same and a lease (support.go)
+//	          flagMissed: a node that the sender misses (failover.go)
 //	          flagSupportAnswer: incarnation and time of the request, epoch, lease
-//	          flagSupportAnswer with flagDisturbed: the same (resign.go)
+//	          flagSupportAnswer with flagDisturbed: the same (step_down.go)
 //	          flagRollCall: a rollcall.Message: kind, incarnation, number, revision, epoch
 //	          flagRelease: shard, replica that does not lead any more, the last term in which it led
 //	shard, from replica, to replica   uvarints
@@ -34,11 +34,11 @@ import (
 //	type      byte, raftpb's number
 //	fields    byte: which of the optional fields follow; reject
 //	term, log term, index, commit, reject hint   uvarints; votes have the sender's applied index
-//	          and its term in the last two (commit_by_vote.go), and appends have in the last one
-//	          the index up to which all replicas have the log (truncate.go); from cluster version 15 on,
-//	          snapshots have their size there, or 0 (snapshot_space.go)
+//	          and its term in the last two (membership.go), and appends have in the last one
+//	          the index up to which all replicas have the log (log.go); from cluster version 15 on,
+//	          snapshots have their size there, or 0 (snapshot_limits.go)
 //	context   length and bytes
-//	promise   epoch (promise.go)
+//	promise   epoch (lease.go)
 //	entries   count, then type byte, term, data length and data of each;
 //	          the first one's index is index+1
 //	snapshot  index, term, and four lists: voters, outgoing, learners, learners next
@@ -109,7 +109,7 @@ type supportMessage struct {
 	sentAt      uint64 // by the clock of the node that asks
 	epoch       uint64 // of an answer; 0 in a request
 	duration    uint64 // of the lease, in nanoseconds; 0 in a request for the longest
-	disturbed   bool   // of an answer: its sender is; see resign.go
+	disturbed   bool   // of an answer: its sender is; see step_down.go
 }
 
 func (e *envelope) isRaft() bool { return e.msg != nil }
@@ -480,4 +480,30 @@ func (r *messageReader) snapshot(m *raftpb.Message) {
 		r.Fail("snapshot at index %d and term %d", s.Metadata.GetIndex(), s.Metadata.GetTerm())
 	}
 	m.Snapshot = s
+}
+
+// The numbers in raft's messages and entries are pointers. raft keeps the pointers that it is given: an answer points to
+// the sender's ID in the request, and its log, its messages and storage.Log share their entries.
+//
+// Invariant: a message or an entry that raft has got never changes, and so its memory is not used for another one. A
+// message of a Ready belongs to the group, which may let one of its fields point elsewhere, but writes through none.
+
+// messageFields are the numbers of a message.
+type messageFields struct {
+	kind                               raftpb.MessageType
+	reject                             bool
+	from, to, term                     uint64
+	logTerm, index, commit, rejectHint uint64
+}
+
+// newMessage returns a message. It takes one allocation, and not one for each field.
+func newMessage(fields messageFields) *raftpb.Message {
+	memory := &struct {
+		raftpb.Message
+		fields messageFields
+	}{fields: fields}
+	m, f := &memory.Message, &memory.fields
+	m.Type, m.Reject, m.From, m.To, m.Term = &f.kind, &f.reject, &f.from, &f.to, &f.term
+	m.LogTerm, m.Index, m.Commit, m.RejectHint = &f.logTerm, &f.index, &f.commit, &f.rejectHint
+	return m
 }

@@ -2,15 +2,21 @@ package raftgroup
 
 import (
 	"errors"
+	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/quarantine"
 )
 
 // A replica is erased when there is evidence that it was removed from its shard. The evidence
 // must stay true forever, because nothing brings the data back, except after a recovery or a quarantine
-// (set_aside.go). Replica IDs are given in ascending order and never twice, so there are two kinds of
+// (removal.go). Replica IDs are given in ascending order and never twice, so there are two kinds of
 // it, besides the end of the whole shard by a recovery (Host.GiveUp) or a merge (merge.go):
 //
 //   - An applied descriptor does not list the replica, and its next replica ID is higher. No
@@ -21,7 +27,7 @@ import (
 //
 // The leader that applies a removal sends the replica a notice. If the notice is lost, a member
 // that gets any message from the replica answers with another one. A learner without a leader
-// sends no messages, so it inquires (inquiry.go).
+// sends no messages, so it inquires (removal.go).
 //
 // In place of its records, log and data it leaves a replica tombstone. Without that a delayed
 // message would create the replica again, with an empty log and no memory of its votes.
@@ -238,4 +244,261 @@ func (h *Host) forgetGroup(g *Group) {
 func (h *Host) hasTombstone(id shard.ID, replica shard.ReplicaID) (bool, error) {
 	t, found, err := h.engine.Tombstone(id)
 	return found && replica < t.NextReplica, err
+}
+
+// A replica that was removed while its node was away may never get a notice: its leader has
+// forgotten it, and as a learner it sends nothing that a member would answer. So a replica that
+// has heard of no leader for long asks the nodes, one after the other, whether it was removed. A
+// replica that has stopped does so too. And so does one that stays frozen, whoever leads it: a
+// majority of its shard may be orphans (merge.go).
+//
+// It asks the nodes of the members that it knows first, because they learn of a removal first.
+// Then it asks all other nodes, because every one of those members may have left the shard too.
+// With each pass over all nodes the interval doubles, so a shard without a majority costs next to
+// nothing.
+const (
+	inquiryAfterTimeouts       = 2  // election timeouts without a leader before the first inquiry
+	inquiryIntervalTimeoutsMax = 32 // the longest interval between two inquiries
+)
+
+// inquiry is when to ask which node next. Times are the group's clock.
+type inquiry struct {
+	lastLeader uint64 // when this replica last heard a leader, or led
+	nextAt     uint64
+	interval   uint64
+	nextNode   int // index in nodesToAsk
+}
+
+// heardLeader notes messages that only a leader of the current term sends.
+func (r *removal) heardLeader(m *raftpb.Message) {
+	switch m.GetType() {
+	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgSnap:
+		if m.GetTerm() >= r.g.raft.term.Load() && !r.frozen {
+			r.inquiry = inquiry{lastLeader: r.g.clock}
+		}
+	}
+}
+
+// inquire is called with every tick, and asks the next node if it is time.
+func (r *removal) inquire() {
+	g, q := r.g, &r.inquiry
+	timeout := uint64(g.host.cfg.ElectionTicks)
+	if frozen := g.isFrozen(); frozen != r.frozen {
+		r.frozen, *q = frozen, inquiry{lastLeader: g.clock}
+	}
+	if g.clock-q.lastLeader < inquiryAfterTimeouts*timeout || g.clock < q.nextAt {
+		return
+	}
+	if _, leads := g.raft.leads(); leads && g.stopped == nil && !r.frozen {
+		*q = inquiry{lastLeader: g.clock}
+		return
+	}
+	nodes := g.nodesToAsk()
+	if q.nextNode >= len(nodes) {
+		q.nextNode, q.interval = 0, min(2*q.interval, inquiryIntervalTimeoutsMax*timeout)
+	}
+	q.interval = max(q.interval, timeout)
+	q.nextAt = g.clock + q.interval
+	if len(nodes) == 0 {
+		return
+	}
+	g.host.stats.removalInquiries.Add(1)
+	r.ask(nodes[q.nextNode])
+	q.nextNode++
+}
+
+// ask asks a node whether the replica was removed. It is safe for concurrent use.
+func (r *removal) ask(node shard.NodeID) {
+	g := r.g
+	g.host.transport.Send(node, removalBytesMax, func(frame []byte) []byte {
+		return appendRemovalInquiry(frame, g.shard, g.replica)
+	})
+}
+
+// nodesToAsk returns the nodes of the known replicas, then the others that the host knows. It is safe for
+// concurrent use.
+func (g *Group) nodesToAsk() []shard.NodeID {
+	var nodes []shard.NodeID
+	add := func(n shard.NodeID) {
+		if n != g.host.cfg.Node && n != 0 && !slices.Contains(nodes, n) {
+			nodes = append(nodes, n)
+		}
+	}
+	for _, r := range *g.replicas.nodes.Load() {
+		add(r.node)
+	}
+	for _, n := range g.host.cfg.Nodes() {
+		add(n)
+	}
+	return nodes
+}
+
+// A recovery makes one replica its shard's only voter, and removes all others. They may have
+// acknowledged writes that the recovered replica lacks. So before a replica is erased that was
+// removed by a recovery, its store is set aside (storage.Engine.SetAside).
+//
+// The evidence of a removal tells the two kinds apart. Replica IDs grow by one with each new
+// replica, but a recovery leaves a gap of at least shard.RecoveryJump. The gap stays between a
+// replica and all that follow it, however late the replica learns of its removal, and whatever
+// became of the shard since.
+//
+// Most replicas of a node learn of a recovery at about the same time. The store is set aside
+// once for all of them: setAsideDelay after the first.
+//
+// Invariant: a replica that was removed by a recovery is erased only when a copy of the store is
+// durable that was begun after the replica had stopped. A crash in between brings the replica back.
+// It learns of its removal again, and another copy is made.
+//
+// Data in quarantine is set aside too, because the minority may be right. There are three ways in which it could go:
+//
+//   - Its replica is removed. The removal waits for the copy.
+//   - A snapshot replaces it, or absorbs its replica. The snapshot is refused until there is a copy.
+//   - A split has no child on this node (split.go). A split cannot wait, so the parent's replica stops.
+const (
+	setAsideDelay = 5 * time.Second
+	// setAsideBackoff is the time until the next attempt after one that has failed, for example
+	// because the disk is full.
+	setAsideBackoff = 30 * time.Second
+)
+
+// setAside sets the store aside for replicas that a recovery has removed, and for data in quarantine.
+type setAside struct {
+	h *Host
+
+	mu      sync.Mutex
+	waiting []*Group // stopped
+	running bool     // the next copy is scheduled, or being made
+
+	pausedUntil time.Duration // a copy has failed, and awaited asks for no other until then
+}
+
+// add makes a copy of the store before g, which has stopped, is erased.
+func (s *setAside) add(g *Group) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.waiting = append(s.waiting, g)
+	if !s.running {
+		s.running = true
+		s.h.env.AfterFunc(setAsideDelay, s.h.ingestQueue, s.run)
+	}
+}
+
+// awaited reports whether a span has data in quarantine that must be set aside before it goes, and if so asks for the
+// copy. That has no delay, because the shard may lack a voter meanwhile.
+func (s *setAside) awaited(span shard.Span) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.h.cfg.Quarantine.NeedsCopy(span) {
+		return false
+	}
+	if !s.running && s.h.env.Now() >= s.pausedUntil {
+		s.running = true
+		s.h.ingestQueue.Submit(s.run)
+	}
+	return true
+}
+
+// run makes one copy for all replicas that wait. It blocks on the disk.
+func (s *setAside) run() {
+	h := s.h
+	h.ingesting.RLock()
+	defer h.ingesting.RUnlock()
+	if h.closed.Load() {
+		return
+	}
+	s.mu.Lock()
+	groups := s.waiting
+	s.waiting = nil
+	s.mu.Unlock()
+	dir, err := s.makeCopy(len(groups) > 0)
+	next := setAsideDelay
+	switch {
+	case err != nil:
+		h.log.Error("failed to set aside a copy of the store; keeping the data of replicas that are quarantined "+
+			"or were removed by a recovery", "error", err)
+		next = setAsideBackoff
+	case len(groups) == 0:
+		h.log.Warn("replacing a replica that differs from the others; a copy of the store was set aside first", "copy", dir)
+	default:
+		h.log.Warn("a recovery removed replicas from this node; a copy of the store was set aside first", "replicas", len(groups), "copy", dir)
+		for _, g := range groups {
+			g.removal.copied.Store(true) // the next tick erases the replica
+		}
+		groups = nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.waiting = append(s.waiting, groups...)
+	s.running = len(s.waiting) > 0
+	if s.running {
+		h.env.AfterFunc(next, h.ingestQueue, s.run)
+	}
+	if err != nil {
+		s.pausedUntil = h.env.Now() + setAsideBackoff
+	}
+}
+
+// makeCopy sets the store aside. The number of copies does not limit a recovery, which an operator has asked for.
+func (s *setAside) makeCopy(recovered bool) (dir string, err error) {
+	if copies, _ := s.h.engine.SetAsideCopies(); copies >= quarantine.CopiesMax && !recovered {
+		return "", fmt.Errorf("its folder set-aside has %d copies; delete one, as `kiloraft doctor` says", copies)
+	}
+	complete := s.h.cfg.Quarantine.BeginCopy()
+	if dir, err = s.h.engine.SetAside(); err == nil {
+		complete()
+	}
+	return dir, err
+}
+
+// refuseIfQuarantined returns an error while a snapshot could replace data in quarantine that has no copy. It reads the
+// store, and is safe for concurrent use.
+func (g *Group) refuseIfQuarantined() error {
+	h := g.host
+	if h.cfg.Quarantine.IsEmpty() {
+		return nil
+	}
+	state, found, err := h.engine.ReplicaState(g.shard)
+	if !found {
+		return err
+	}
+	span := state.Descriptor.Span
+	if merge := state.Descriptor.Merge; merge.Phase == shard.MergeOpen {
+		if state, found, err = h.engine.ReplicaState(merge.Right); found {
+			span.End = state.Descriptor.Span.End
+		}
+	}
+	if h.setAside.awaited(span) {
+		return fmt.Errorf("the replica of shard %d is in quarantine, and not set aside yet: %w", g.shard, shard.ErrBusy)
+	}
+	return err
+}
+
+// awaitsQuarantinedCopy is awaitsCopy for data in quarantine. An absorbed replica leaves its data to another one.
+func (r *removal) awaitsQuarantinedCopy() bool {
+	h := r.g.host
+	if h.cfg.Quarantine.IsEmpty() {
+		return false
+	}
+	// The stored span is what goes; a machine that has failed may have another. After an error the erasure fails, too.
+	state, found, _ := h.engine.ReplicaState(r.g.shard)
+	absorbed, _ := h.hasTombstone(r.g.shard, r.g.replica)
+	return found && !absorbed && h.setAside.awaited(state.Descriptor.Span)
+}
+
+// awaitsCopy reports whether the store must be set aside before this replica may be erased. The
+// first call asks for the copy. The replica has stopped.
+func (r *removal) awaitsCopy(nextAllowed shard.ReplicaID) bool {
+	if !r.g.initialized || !r.g.replica.RecoveredBefore(nextAllowed) || r.copied.Load() {
+		return false
+	}
+	if !r.copying.Swap(true) {
+		r.g.host.setAside.add(r.g)
+	}
+	return true
+}
+
+// atRest reports whether the replica's removal needs no further turn for now. A replica that waits
+// for a copy of the store, or for the end of a pin, continues with a tick.
+func (r *removal) atRest() bool {
+	return r.erased.Load() || r.pinned || r.quarantined || (r.copying.Load() && !r.copied.Load())
 }

@@ -10,6 +10,22 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
+// send passes m to the transport, and reports whether it was accepted. promised is the epoch of the
+// promise that goes with m, or 0. Only responses may be sent outside the group's turn.
+func (g *Group) send(m *raftpb.Message, promised uint64) bool {
+	node := g.replicas.nodeOf(shard.ReplicaID(m.GetTo()))
+	var startKey []byte
+	if m.GetType() == raftpb.MsgApp {
+		startKey = g.probeKey()
+	}
+	if node == 0 || g.withholds(m) || !g.host.sendMessage(node, g.shard, startKey, m, promised) {
+		g.host.stats.messagesDropped.Add(1)
+		return false
+	}
+	g.host.stats.messages.Add(1)
+	return true
+}
+
 // messageEncoder appends one message to a transport's frame. Encoders are reused, with their
 // method value, so sending allocates nothing.
 type messageEncoder struct {
@@ -60,3 +76,26 @@ func (h *Host) SendDatagram(node shard.NodeID, datagram []byte) bool {
 	}
 	return h.transport.Send(node, size, encode)
 }
+
+// A leader sends no entries to a member that it spares (Config.Spares). That is as safe as a network that loses them.
+// Heartbeats go on, so the member knows its leader, and keeps its promise. raft does not get the answers to them: after
+// each one it would read entries for the member, or begin a snapshot. The leader sleeps although the member lags.
+
+// spares reports whether a member is to get no entries.
+func (g *Group) spares(id shard.ReplicaID) bool {
+	return g.host.cfg.Spares(g.shard, g.replicas.nodeOf(id))
+}
+
+// withholds reports whether a message must not be sent.
+func (g *Group) withholds(m *raftpb.Message) bool {
+	return m.GetType() == raftpb.MsgApp && g.spares(shard.ReplicaID(m.GetTo()))
+}
+
+// ignores reports whether raft must not get a message.
+func (g *Group) ignores(m *raftpb.Message) bool {
+	return m.GetType() == raftpb.MsgHeartbeatResp && g.spares(shard.ReplicaID(m.GetFrom()))
+}
+
+// WakeGroupsOf wakes the groups with a replica on a node, at a bounded rate. Call it when the node may no longer be
+// spared.
+func (h *Host) WakeGroupsOf(node shard.NodeID) { h.sleepers.supportChanged(node) }

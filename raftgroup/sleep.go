@@ -1,6 +1,8 @@
 package raftgroup
 
 import (
+	"bytes"
+	"encoding/binary"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -11,6 +13,23 @@ import (
 
 	"github.com/kiloraft/kiloraft/shard"
 )
+
+// sleepState is a replica's way into sleep.
+type sleepState struct {
+	asleep    atomic.Bool // stored on the group's turn
+	idleSince uint64      // the group's clock at the last work
+	sleptAt   uint64      // the group's clock, which stands still in sleep; 0: it has never slept
+
+	// A leader's last heartbeats: sent when everything was applied (sleep.go).
+	round   []byte // their context; nil if there were none since the last work
+	roundAt uint64 // the group's clock
+	rounds  uint64 // so far
+
+	mayShrink bool // in this turn it has fallen asleep, or got messages
+
+	listed bool // among sleepers.awake; guarded by its lock
+	waking bool // among sleepers.waking; used by its tick only
+}
 
 // A group without work sleeps: its replicas get no ticks, send nothing and allocate nothing.
 //
@@ -45,56 +64,6 @@ const (
 	sleeperAsksRequests = 2
 )
 
-// sleepState is a replica's way into sleep.
-type sleepState struct {
-	asleep    atomic.Bool // stored on the group's turn
-	idleSince uint64      // the group's clock at the last work
-	sleptAt   uint64      // the group's clock, which stands still in sleep; 0: it has never slept
-
-	// A leader's last heartbeats: sent when everything was applied (sleep_round.go).
-	round   []byte // their context; nil if there were none since the last work
-	roundAt uint64 // the group's clock
-	rounds  uint64 // so far
-
-	mayShrink bool // in this turn it has fallen asleep, or got messages
-
-	listed bool // among sleepers.awake; guarded by its lock
-	waking bool // among sleepers.waking; used by its tick only
-}
-
-// wakeUp is called when there is work.
-func (g *Group) wakeUp() {
-	s := &g.sleep
-	g.advanceClock()
-	s.idleSince, s.round = g.clock, nil
-	if s.asleep.Load() {
-		if g.steadiness.steady.Load() {
-			g.startClock()
-		}
-		s.asleep.Store(false)
-		g.host.sleepers.add(g)
-	}
-}
-
-func (g *Group) fallAsleep() {
-	g.sleep.round, g.sleep.sleptAt, g.sleep.mayShrink = nil, g.clock, true
-	g.sleep.asleep.Store(true)
-	g.host.stats.sleeps.Add(1)
-}
-
-// shrink frees the buffers of a replica that has fallen asleep, and again after the late answers to its heartbeats.
-// Reads may give it turns without waking it, and keep theirs.
-func (g *Group) shrink() {
-	g.sleep.mayShrink = false
-	g.mailbox.shrink()
-	g.proposals.waiting, g.proposals.pending = nil, nil
-}
-
-// isWork reports whether a message means that the group has something to do.
-func isWork(t raftpb.MessageType) bool {
-	return t != raftpb.MsgHeartbeat && t != raftpb.MsgHeartbeatResp && t != raftpb.MsgAppResp
-}
-
 // sleepIfIdle is called with every tick.
 func (g *Group) sleepIfIdle() {
 	s := &g.sleep
@@ -115,18 +84,18 @@ func (g *Group) sleepIfIdle() {
 	}
 }
 
-// mayRest reports whether no election depends on this replica's ticks. A replica that sleeps and may not rest any
-// more wakes at the end of the turn: a leader that was deposed has to release its followers, which may sleep, too.
-func (g *Group) mayRest() bool {
-	_, leads := g.raft.leads()
-	return leads || g.bound()
-}
-
 // hasWork reports whether anything is under way that counts time by the group's clock.
 func (g *Group) hasWork() bool {
 	return len(g.proposals.pending)+len(g.proposals.waiting) > 0 || g.reads.any() || g.transfer != nil || g.joint.active ||
 		g.committed.inDryRun ||
 		g.incomingSnapshot.parked() || g.outgoingSnapshots.any() || g.removal.nextAllowedReplica() != 0 || g.standAt != 0 || g.isFrozen()
+}
+
+// mayRest reports whether no election depends on this replica's ticks. A replica that sleeps and may not rest any
+// more wakes at the end of the turn: a leader that was deposed has to release its followers, which may sleep, too.
+func (g *Group) mayRest() bool {
+	_, leads := g.raft.leads()
+	return leads || g.bound()
 }
 
 // isQuiet reports whether a majority supports this leader, and no member lacks anything.
@@ -150,6 +119,110 @@ func (g *Group) isQuiet() bool {
 	return quiet
 }
 
+// A round is the last heartbeats of a leader before it sleeps. The group sends them itself, with a context that each
+// follower echoes. So it can tell the answers from those to earlier heartbeats.
+//
+// raft uses the same field. A leader with unconfirmed reads puts their count there, and takes the context of any answer
+// for such a count. An answer to a round would confirm reads that have arrived after the follower has answered, and
+// perhaps after it has voted for another leader.
+//
+// Invariant: sleep never confirms a read. raft gets the context of an answer only if it has the length of raft's own,
+// and that of a round never has. An answer counts only in the term of its heartbeat, and a term has one leader, which
+// does not outlive its process. So it does not matter which contexts the leaders of other releases send.
+
+// sendRound begins a round.
+func (g *Group) sendRound() {
+	s := &g.sleep
+	s.rounds++
+	s.round, s.roundAt = roundContext(s.rounds), g.clock
+	st, held := g.raft.BasicStatus(), g.heldByAll()
+	g.raft.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) {
+		if id != st.ID && g.raft.broken == nil {
+			m := newMessage(messageFields{kind: raftpb.MsgHeartbeat, from: st.ID, to: id, term: st.Term,
+				commit: min(pr.Match, st.Commit), rejectHint: held})
+			m.Context = s.round
+			g.send(m, 0)
+		}
+	})
+}
+
+// heardRound notes a member's answer to a round, if it is to the last one.
+func (g *Group) heardRound(r *knownReplica, round []byte, epoch uint64) {
+	if s := &g.sleep; s.round != nil && bytes.Equal(round, s.round) {
+		r.answeredRound, r.answeredEpoch = s.roundAt, epoch
+		g.sleepIfRoundComplete()
+	}
+}
+
+// sleepIfRoundComplete lets this leader sleep if every member has answered.
+func (g *Group) sleepIfRoundComplete() {
+	for i := range g.replicas.all {
+		r := &g.replicas.all[i]
+		epoch, supported := g.host.support.supportedBy(r.node)
+		if r.id != g.replica && r.role != 0 && supported && (r.answeredRound != g.sleep.roundAt || r.answeredEpoch != epoch) {
+			return
+		}
+	}
+	if !g.hasWork() && g.isQuiet() {
+		g.fallAsleep()
+	}
+}
+
+// raftContextBytes is the length of the context that raft puts into a heartbeat.
+const raftContextBytes = 8
+
+// roundContext returns the context of a group's n-th round: that number, and a byte that makes it longer than raft's.
+func roundContext(n uint64) []byte {
+	context := make([]byte, raftContextBytes+1)
+	binary.LittleEndian.PutUint64(context, n)
+	return context
+}
+
+// isRound reports whether the context of a heartbeat, or of an answer to one, is that of a round.
+func isRound(context []byte) bool { return len(context) > 0 && len(context) != raftContextBytes }
+
+// takeRound takes the context out of an answer to a round, and returns it; nil for any other message. It is called
+// before raft gets the message.
+func takeRound(m *raftpb.Message) (round []byte) {
+	if m.GetType() == raftpb.MsgHeartbeatResp && isRound(m.Context) {
+		round, m.Context = m.Context, nil
+	}
+	return round
+}
+
+func (g *Group) fallAsleep() {
+	g.sleep.round, g.sleep.sleptAt, g.sleep.mayShrink = nil, g.clock, true
+	g.sleep.asleep.Store(true)
+	g.host.stats.sleeps.Add(1)
+}
+
+// shrink frees the buffers of a replica that has fallen asleep, and again after the late answers to its heartbeats.
+// Reads may give it turns without waking it, and keep theirs.
+func (g *Group) shrink() {
+	g.sleep.mayShrink = false
+	g.mailbox.shrink()
+	g.proposals.waiting, g.proposals.pending = nil, nil
+}
+
+// wakeUp is called when there is work.
+func (g *Group) wakeUp() {
+	s := &g.sleep
+	g.advanceClock()
+	s.idleSince, s.round = g.clock, nil
+	if s.asleep.Load() {
+		if g.steadiness.steady.Load() {
+			g.startClock()
+		}
+		s.asleep.Store(false)
+		g.host.sleepers.add(g)
+	}
+}
+
+// isWork reports whether a message means that the group has something to do.
+func isWork(t raftpb.MessageType) bool {
+	return t != raftpb.MsgHeartbeat && t != raftpb.MsgHeartbeatResp && t != raftpb.MsgAppResp
+}
+
 // sleepers knows which groups of a host are awake, and wakes the others. While it has nothing to do the host has
 // no ticks: ten wake-ups per second would be most of what an idle node costs.
 type sleepers struct {
@@ -169,16 +242,6 @@ type sleepers struct {
 	requests int      // for support
 }
 
-// count returns the number of groups that sleep.
-func (s *sleepers) count() (n int64) {
-	for _, g := range s.h.sortedGroups() {
-		if g.sleep.asleep.Load() {
-			n++
-		}
-	}
-	return n
-}
-
 // add gives a group ticks.
 func (s *sleepers) add(g *Group) {
 	s.mu.Lock()
@@ -186,50 +249,6 @@ func (s *sleepers) add(g *Group) {
 	if !g.sleep.listed {
 		g.sleep.listed = true
 		s.awake = append(s.awake, g)
-	}
-	s.resumeTicksLocked()
-}
-
-// ticks reports whether the host ticks.
-func (s *sleepers) ticks() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.ticking
-}
-
-// resumeTicks lets the host tick again, if it has stopped. Nobody waits longer for a tick than if it had not.
-func (s *sleepers) resumeTicks() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.resumeTicksLocked()
-}
-
-func (s *sleepers) resumeTicksLocked() {
-	if !s.ticking {
-		s.ticking = true
-		s.h.env.AfterFunc(s.h.cfg.Tick, s.h.tickQueue, s.h.tick)
-	}
-}
-
-// nextTick is called at the end of a tick. It lets the next one follow if a group is awake or about to be woken,
-// or if support for a node ends soon. What comes up later resumes the ticks.
-func (s *sleepers) nextTick() {
-	endsSoon := s.h.support.endsSoon()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.ticking = false
-	if endsSoon || len(s.awake)+len(s.nodes)+len(s.waking) > 0 {
-		s.resumeTicksLocked()
-	}
-}
-
-// supportChanged wakes the groups with a replica on a node: its support for this node has returned, or
-// this node's support for it has ended.
-func (s *sleepers) supportChanged(node shard.NodeID) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !slices.Contains(s.nodes, node) {
-		s.nodes = append(s.nodes, node)
 	}
 	s.resumeTicksLocked()
 }
@@ -260,15 +279,48 @@ func (s *sleepers) tick() {
 	s.wake(limit)
 }
 
-// wakeNow wakes as many groups as a tick would, without waiting for one. It is called on the host's tickQueue.
-func (s *sleepers) wakeNow() { s.wake(s.wakeLimit()) }
-
-func (s *sleepers) wakeLimit() int {
-	backlog := 0
-	for _, w := range s.h.workers {
-		backlog = max(backlog, w.backlog())
+// nextTick is called at the end of a tick. It lets the next one follow if a group is awake or about to be woken,
+// or if support for a node ends soon. What comes up later resumes the ticks.
+func (s *sleepers) nextTick() {
+	endsSoon := s.h.support.endsSoon()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.ticking = false
+	if endsSoon || len(s.awake)+len(s.nodes)+len(s.waking) > 0 {
+		s.resumeTicksLocked()
 	}
-	return max(wakesPerTickMax-backlog, wakesPerTickMin)
+}
+
+// resumeTicks lets the host tick again, if it has stopped. Nobody waits longer for a tick than if it had not.
+func (s *sleepers) resumeTicks() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.resumeTicksLocked()
+}
+
+func (s *sleepers) resumeTicksLocked() {
+	if !s.ticking {
+		s.ticking = true
+		s.h.env.AfterFunc(s.h.cfg.Tick, s.h.tickQueue, s.h.tick)
+	}
+}
+
+// ticks reports whether the host ticks.
+func (s *sleepers) ticks() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.ticking
+}
+
+// supportChanged wakes the groups with a replica on a node: its support for this node has returned, or
+// this node's support for it has ended.
+func (s *sleepers) supportChanged(node shard.NodeID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !slices.Contains(s.nodes, node) {
+		s.nodes = append(s.nodes, node)
+	}
+	s.resumeTicksLocked()
 }
 
 // wake wakes up to limit of the groups that have a replica on one of s.nodes. Those whose leader
@@ -305,9 +357,30 @@ func (s *sleepers) wake(limit int) {
 	s.waking = s.waking[n:]
 }
 
+// wakeNow wakes as many groups as a tick would, without waiting for one. It is called on the host's tickQueue.
+func (s *sleepers) wakeNow() { s.wake(s.wakeLimit()) }
+
+func (s *sleepers) wakeLimit() int {
+	backlog := 0
+	for _, w := range s.h.workers {
+		backlog = max(backlog, w.backlog())
+	}
+	return max(wakesPerTickMax-backlog, wakesPerTickMin)
+}
+
+// count returns the number of groups that sleep.
+func (s *sleepers) count() (n int64) {
+	for _, g := range s.h.sortedGroups() {
+		if g.sleep.asleep.Load() {
+			n++
+		}
+	}
+	return n
+}
+
 // inquire is called with every request for support. With some of them it lets one sleeping replica ask all nodes
 // whether it was removed: its leader may have forgotten it. Its next turn comes when all others have asked. Replicas
-// that are awake inquire by themselves (inquiry.go).
+// that are awake inquire by themselves (removal.go).
 func (s *sleepers) inquire() {
 	s.requests++
 	if s.requests%sleeperAsksRequests != 0 {

@@ -20,12 +20,12 @@ import (
 //	node B: "until further notice, in epoch 7"
 //
 // A replica on B that follows a leader on A promises to vote for nobody else while epoch 7 lasts
-// (promise.go). A leader on A with such promises of a majority may let its group sleep (sleep.go). Before it answers a
+// (lease.go). A leader on A with such promises of a majority may let its group sleep (sleep.go). Before it answers a
 // read, A asks whether the epochs still last (package rollcall), or relies on its lease (lease.go).
 //
-// The epoch certainly lasts for the time that A has named, which is the lease (renewal.go). Only that counts
-// for reads that trust the clock. Normally it lasts for the whole duration of 2 s, or for a longer election timeout (patience.go).
-// It ends between the two if B finds that A is gone (suspicion.go).
+// The epoch certainly lasts for the time that A has named, which is the lease (support.go). Only that counts
+// for reads that trust the clock. Normally it lasts for the whole duration of 2 s, or for a longer election timeout (failover.go).
+// It ends between the two if B finds that A is gone (failover.go).
 //
 // What could break, and the rule that prevents it. Only leases need the rules that mention time:
 //
@@ -42,17 +42,6 @@ import (
 //     A message counts with the epoch that was in force when it arrived, however long it waits.
 //   - A's process runs, and its groups do not. A asks only while each worker gets through its rounds.
 
-const (
-	defaultSupportDuration = 2 * time.Second
-	// supportRequests is the number of an idle node's requests in one duration.
-	supportRequests = 4
-	// supportMargin is the share of a lease or of the duration, in percent, that the supported node counts on.
-	supportMargin = 80
-	// epochsPerIncarnation bounds the epochs that one incarnation grants. One is used when a node
-	// was silent for a whole lease, so they last for decades even if that happens all the time.
-	epochsPerIncarnation = 1 << 32
-)
-
 // nodeSupport is what this node grants to others, and what they grant to it.
 type nodeSupport struct {
 	h        *Host
@@ -68,7 +57,7 @@ type nodeSupport struct {
 	epochs   uint64 // granted by this incarnation
 	granted  map[shard.NodeID]*grant
 	received map[shard.NodeID]support
-	// metaLeader is the node that led the meta shard at the last review, or 0 if none was known (patience.go).
+	// metaLeader is the node that led the meta shard at the last review, or 0 if none was known (failover.go).
 	metaLeader shard.NodeID
 
 	// asked is the number of the last request. Each worker notes it when it gets to it.
@@ -77,9 +66,20 @@ type nodeSupport struct {
 	renewal     renewal
 	suspicions  suspicions
 	resignation resignation
-	resigned    atomic.Bool  // see resign.go
+	resigned    atomic.Bool  // see step_down.go
 	disturbedAt atomic.Int64 // from then on this node counts as disturbed; each punctual request postpones it
 }
+
+const (
+	defaultSupportDuration = 2 * time.Second
+	// supportRequests is the number of an idle node's requests in one duration.
+	supportRequests = 4
+	// supportMargin is the share of a lease or of the duration, in percent, that the supported node counts on.
+	supportMargin = 80
+	// epochsPerIncarnation bounds the epochs that one incarnation grants. One is used when a node
+	// was silent for a whole lease, so they last for decades even if that happens all the time.
+	epochsPerIncarnation = 1 << 32
+)
 
 // recordState says whether the duration is on disk.
 type recordState int
@@ -175,18 +175,43 @@ func (s *nodeSupport) workersReported() bool {
 	return true
 }
 
-// endsSoon reports whether support for a node may end before ask looks again, even if that is late. Only ticks
-// notice the end.
-func (s *nodeSupport) endsSoon() bool {
-	soon := s.h.env.Now() + 2*s.duration/supportRequests
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, g := range s.granted { //order-free: any of them will do
-		if !g.announced && g.until < soon {
-			return true
+// beginRequests sends the requests of one idle interval.
+func (s *nodeSupport) beginRequests(nodes []shard.NodeID, now time.Duration) {
+	r := &s.renewal
+	r.askedAt, r.activeLeft = now, max(r.activeLeft-1, 0)
+	if seen := s.h.cfg.RequestsSeen(); seen != r.requestsSeen {
+		r.requestsSeen, r.activeLeft = seen, activeRequests
+	}
+	interval := s.idleInterval()
+	if r.activeLeft > 0 && len(nodes) > 1 {
+		interval /= time.Duration(s.renewals(len(nodes) - 1))
+	}
+	s.request(nodes, interval, now+env.UntilNext(s.h.env, s.idleInterval()))
+}
+
+// request asks all other nodes for support. It repeats that after each interval before end, unless this node is late.
+func (s *nodeSupport) request(nodes []shard.NodeID, interval, end time.Duration) {
+	h, r := s.h, &s.renewal
+	if h.closed.Load() {
+		return
+	}
+	now := h.env.Now()
+	r.delay = r.delay.note(s.ownDelay(now), now, s.duration)
+	r.dueAt = end
+	if next := now + env.UntilNext(h.env, interval); next < end-interval/2 && r.delay.value < s.shortestInterval() {
+		r.dueAt = next
+		h.env.AfterFunc(next-now, h.tickQueue, func() { s.request(nodes, interval, end) })
+	}
+	for _, node := range nodes {
+		if node != h.cfg.Node {
+			lease := s.leaseToAsk(node, max(r.dueAt-now, 0))
+			s.send(node, supportMessage{incarnation: h.cfg.Incarnation, sentAt: uint64(now), duration: uint64(lease)})
 		}
 	}
-	return false
+}
+
+func (s *nodeSupport) send(node shard.NodeID, m supportMessage) {
+	s.h.transport.SendUrgent(node, supportBytesMax, func(frame []byte) []byte { return appendSupport(frame, m) })
 }
 
 // requested grants support to a node, and answers. It runs on the transport's goroutine, so it does
@@ -198,10 +223,6 @@ func (s *nodeSupport) requested(node shard.NodeID, m supportMessage) {
 		m.duration, m.disturbed = uint64(lease), s.isDisturbed(s.h.env.Now())
 		s.send(node, m)
 	}
-}
-
-func (s *nodeSupport) send(node shard.NodeID, m supportMessage) {
-	s.h.transport.SendUrgent(node, supportBytesMax, func(frame []byte) []byte { return appendSupport(frame, m) })
 }
 
 // grant extends the epoch of a node, or begins another one.
@@ -259,14 +280,6 @@ func (s *nodeSupport) lastsLocked(g *grant, now time.Duration) bool {
 	return !g.ended
 }
 
-// nowFor returns a time that is on the same side of a deadline as the clock.
-func (s *nodeSupport) nowFor(deadline time.Duration) time.Duration {
-	if latest := s.latest(); latest < deadline || latest >= deadline+env.UpperBoundSlack {
-		return latest
-	}
-	return s.h.env.Now()
-}
-
 // epochOf returns the epoch in which this node supports another one now; 0 if it does not.
 func (s *nodeSupport) epochOf(node shard.NodeID) uint64 {
 	s.mu.Lock()
@@ -275,6 +288,38 @@ func (s *nodeSupport) epochOf(node shard.NodeID) uint64 {
 		return g.epoch
 	}
 	return 0
+}
+
+// tick is called with every tick of the host. It wakes the groups whose leader's node has lost the
+// support of this one.
+func (s *nodeSupport) tick() {
+	now := s.h.env.Now()
+	var ended []shard.NodeID
+	s.mu.Lock()
+	for node, g := range s.granted { //order-free: sleepers sorts them
+		if !s.lastsLocked(g, now) && !g.announced {
+			g.announced = true
+			ended = append(ended, node)
+		}
+	}
+	s.mu.Unlock()
+	for _, node := range ended {
+		s.h.sleepers.supportChanged(node)
+	}
+}
+
+// endsSoon reports whether support for a node may end before ask looks again, even if that is late. Only ticks
+// notice the end.
+func (s *nodeSupport) endsSoon() bool {
+	soon := s.h.env.Now() + 2*s.duration/supportRequests
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, g := range s.granted { //order-free: any of them will do
+		if !g.announced && g.until < soon {
+			return true
+		}
+	}
+	return false
 }
 
 // hasStoppedAsking reports whether a node has left out two requests for support: it has resigned, or hangs. A node
@@ -349,20 +394,110 @@ func (s *nodeSupport) leasedAt(node shard.NodeID, now time.Duration) (epoch uint
 	return r.epoch, r.epoch != 0 && now < r.leasedUntil
 }
 
-// tick is called with every tick of the host. It wakes the groups whose leader's node has lost the
-// support of this one.
-func (s *nodeSupport) tick() {
-	now := s.h.env.Now()
-	var ended []shard.NodeID
+// receivedFrom is rollcall.Config.Received.
+func (s *nodeSupport) receivedFrom(node shard.NodeID) (epoch uint64, delay time.Duration) {
 	s.mu.Lock()
-	for node, g := range s.granted { //order-free: sleepers sorts them
-		if !s.lastsLocked(g, now) && !g.announced {
-			g.announced = true
-			ended = append(ended, node)
-		}
-	}
+	r := s.received[node]
 	s.mu.Unlock()
-	for _, node := range ended {
-		s.h.sleepers.supportChanged(node)
+	if s.latest() >= r.until {
+		return 0, 0
 	}
+	return r.epoch, r.delay.value
+}
+
+// nowFor returns a time that is on the same side of a deadline as the clock.
+func (s *nodeSupport) nowFor(deadline time.Duration) time.Duration {
+	if latest := s.latest(); latest < deadline || latest >= deadline+env.UpperBoundSlack {
+		return latest
+	}
+	return s.h.env.Now()
+}
+
+// renewal schedules the requests for support. It belongs to the queue of ticks.
+type renewal struct {
+	requestsSeen uint64        // the last result of Config.RequestsSeen
+	activeLeft   int           // counts down from activeRequests
+	askedAt      time.Duration // when the workers were last asked to report
+	dueAt        time.Duration // of the next request; 0 before the first
+	delay        peakDelay     // of this node's timer and workers
+}
+
+// Support lasts two seconds, so that a busy machine keeps its leaders. A lease needs much less: it only has to last
+// until the next answer arrives. Each request for support therefore names such a lease, and no read relies on more.
+// When the lease has expired, the other node may end its support (failover.go).
+//
+// The shorter the lease, the sooner a dead node is replaced. With the default duration:
+//
+//	state of this node                          requests   lease
+//	active, among at most 13 nodes              125 ms     312 ms
+//	active, among at most 38 nodes              250 ms     469 ms
+//	idle, or among more nodes                   500 ms     781 ms
+//	its requests or workers are 125 ms late     500 ms     0.9 s to 2 s
+//
+// A lease covers delayFactor times the longest recent delay. An overloaded node thus sends no additional requests,
+// and keeps its leaders for the whole duration of the support.
+//
+// Safety does not depend on any of these numbers. A leader whose lease has expired confirms reads by asking its peers.
+const (
+	// renewalsMax is the number of requests that an active node sends for each request of an idle one.
+	renewalsMax = 4
+	// extraFramesPerSecondMax bounds what these requests, and the answers to those of other nodes, cost a node.
+	extraFramesPerSecondMax = 150
+	// activeRequests is the number of an idle node's requests for which a node counts as active after a client's
+	// request.
+	activeRequests = 20
+	delayFactor    = 2
+	// delayFadeDurations is the number of durations of support in which a peak of delay fades to about a third.
+	delayFadeDurations = 4
+)
+
+// peakDelay is the longest of the recent delays.
+type peakDelay struct{ value, notedAt time.Duration }
+
+// note returns the peak after a new measurement. duration is that of the support, and bounds the peak.
+func (p peakDelay) note(delay, now, duration time.Duration) peakDelay {
+	elapsed := min(now-p.notedAt, duration)
+	faded := p.value - time.Duration(float64(p.value)*float64(elapsed)/float64(delayFadeDurations*duration))
+	return peakDelay{value: min(max(delay, faded), duration), notedAt: now}
+}
+
+// idleInterval is the time between two requests of an idle node.
+func (s *nodeSupport) idleInterval() time.Duration { return s.duration / supportRequests }
+
+// shortestInterval is the time between two requests of an active node in a small cluster. Every lease also allows for
+// a delay of that length.
+func (s *nodeSupport) shortestInterval() time.Duration { return s.idleInterval() / renewalsMax }
+
+// leaseFor returns a lease that lasts until the answer to the next request, which is sent after interval.
+func (s *nodeSupport) leaseFor(interval, delay time.Duration) time.Duration {
+	return (interval + max(s.shortestInterval(), delayFactor*delay)) * 100 / supportMargin
+}
+
+// renewals returns the number of requests that an active node sends for each request of an idle one. It is a power of
+// two, so that the requests coincide with the node's other periodic work.
+func (s *nodeSupport) renewals(peers int) int {
+	n := renewalsMax
+	for n > 1 && time.Duration(2*peers*(n-1))*time.Second > extraFramesPerSecondMax*s.idleInterval() {
+		n /= 2
+	}
+	return n
+}
+
+// ownDelay returns how late a request is, or for how long a worker has been stuck in its round.
+func (s *nodeSupport) ownDelay(now time.Duration) time.Duration {
+	r := &s.renewal
+	switch {
+	case r.dueAt == 0:
+		return 0
+	case s.workersReported():
+		return now - r.dueAt
+	}
+	return max(now-r.dueAt, now-r.askedAt)
+}
+
+// leaseToAsk returns the lease for a request that is repeated after interval.
+func (s *nodeSupport) leaseToAsk(node shard.NodeID, interval time.Duration) time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.leaseFor(interval, max(s.renewal.delay.value, s.received[node].delay.value))
 }

@@ -58,7 +58,7 @@ func (g *Group) cannotLead(target shard.ReplicaID) error {
 }
 
 // wouldStall reports whether writes would wait in vain for a transfer: the target lags, or its node refuses connections
-// or is missed (suspicion.go).
+// or is missed (failover.go).
 func (g *Group) wouldStall(target *knownReplica) bool {
 	return g.lags(target) || g.host.support.suspects(target.node)
 }

@@ -16,7 +16,7 @@ import (
 // checkWidth bounds what the ranges of a delete-range or of a batch cost when it is applied, before it is
 // proposed.
 //
-// The state machine walks the ranges in a dry run (raftgroup/dry_run.go), and every replica must find the same keys.
+// The state machine walks the ranges in a dry run (raftgroup/apply.go), and every replica must find the same keys.
 // It cannot stop after a fixed number of versions: the keys' tombstones below the GC threshold
 // differ between replicas, because each replica collects garbage for itself. So the leader walks
 // the ranges first, in pages and on steps of their own.

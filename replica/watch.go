@@ -26,7 +26,7 @@ import (
 //	1  know that X was allocated
 //	2  find no own write on its way whose revision may be up to X
 //	3  find the leader settled in the feed's term: it has applied its whole log, and had no successor when X was
-//	   allocated (raftgroup/settled.go)
+//	   allocated (raftgroup/read.go)
 //	4  find that the last published state has no part, and has not ended the feed
 //
 // Suppose that an event up to X is published later. It is of

@@ -8,7 +8,7 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// Nodes find out that one of them is gone much sooner than a router could (raftgroup/suspicion.go), and tell their
+// Nodes find out that one of them is gone much sooner than a router could (raftgroup/failover.go), and tell their
 // clients in a notice. The router then gives up its connection to that node, and looks for the new leaders at once.
 //
 // A notice needs a stream to a surviving node. So a client whose only stream falls silent opens a second one, and so

@@ -3,7 +3,7 @@
 // # The simple case
 //
 // A follower promises its leader to vote for nobody else while its node supports the leader's node in one epoch
-// (raftgroup/promise.go). A leader lease infers from the clock that this epoch still lasts. The clock of a paused
+// (raftgroup/lease.go). A leader lease infers from the clock that this epoch still lasts. The clock of a paused
 // virtual machine stands still, so that inference can be wrong. A roll call asks instead, once for all groups:
 //
 //	node A                                          node B

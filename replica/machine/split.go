@@ -15,7 +15,7 @@ func SplitOf(id shard.ID, h *Header, c *shard.Command) shard.Split {
 
 // split splits the shard. The descriptor changes at once, also for the rest of the same
 // entry. The state of the child is returned to the group, which may
-// have to discard it (raftgroup/apply_split.go).
+// have to discard it (raftgroup/split.go).
 //
 // The child has the parent's last revision, GC threshold and restore. So what was read at a revision
 // before the split stays true after it, and no later write of either shard gets a revision

@@ -98,7 +98,7 @@
 //
 // If the node with the meta shard's leader falls silent, the writes of all shards stand for
 //
-//	0.3 to 2 s   the support for its node ends (raftgroup/suspicion.go), and another replica is elected
+//	0.3 to 2 s   the support for its node ends (raftgroup/failover.go), and another replica is elected
 //	< 10 ms      the new leader applies its first entry, and advances the upper bound
 //	a message    each node with a replica of the meta shard repeats its request at once, until the
 //	             new leader is ready (Client.MetaLeaderChanged)

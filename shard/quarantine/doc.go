@@ -18,6 +18,6 @@
 //   - Only a majority of the voters' digests of one check makes a replica outvoted.
 //   - A quarantine ends only by such a majority, or when a snapshot replaces the data.
 //   - No snapshot is made of data in quarantine: the copy would be a second vote for the same damage.
-//   - Data in quarantine is erased or replaced only after its store was set aside (raftgroup/set_aside.go). A majority
+//   - Data in quarantine is erased or replaced only after its store was set aside (raftgroup/removal.go). A majority
 //     proves nothing: a snapshot may have copied the damage before a check found it.
 package quarantine
