@@ -38,6 +38,8 @@ type cluster struct {
 	latePercent uint64
 	// instant lets messages take no time.
 	instant bool
+	// syncDelay is the time that each sync takes, below 2 ms; 0: a random one.
+	syncDelay time.Duration
 	// filter returns false for messages that are lost; nil if none is.
 	filter func(from, to shard.NodeID, e *envelope) bool
 	// onSend is called for each message as it leaves its host; may be nil.
@@ -124,7 +126,7 @@ func (c *cluster) withoutSupport() {
 }
 
 func (n *testNode) open() {
-	n.env = &process{Env: n.c.env, driftPPM: n.driftPPM}
+	n.env = &process{Env: n.c.env, driftPPM: n.driftPPM, fixedRandom: uint64(n.c.syncDelay)}
 	var err error
 	fs := vfs.FS(n.fs)
 	if n.wrap != nil {
@@ -253,7 +255,12 @@ func (c *cluster) node(id shard.NodeID) *testNode { return c.nodes[id-1] }
 
 // bootstrap writes the first replicas of a shard: replica i on the i-th of nodes.
 func (c *cluster) bootstrap(id shard.ID, nodes ...shard.NodeID) {
-	d := shard.Descriptor{ID: id, Span: testSpan(id), Epoch: shard.Epoch{Version: 1, ConfVersion: 1}, NextReplica: 1}
+	c.bootstrapSpan(id, testSpan(id), nodes...)
+}
+
+// bootstrapSpan is bootstrap for a shard with another span than its testSpan.
+func (c *cluster) bootstrapSpan(id shard.ID, span shard.Span, nodes ...shard.NodeID) {
+	d := shard.Descriptor{ID: id, Span: span, Epoch: shard.Epoch{Version: 1, ConfVersion: 1}, NextReplica: 1}
 	for _, n := range nodes {
 		d.Replicas = append(d.Replicas, shard.Replica{ID: d.NextReplica, Node: n, Role: shard.Voter})
 		d.NextReplica++

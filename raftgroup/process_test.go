@@ -26,6 +26,15 @@ type process struct {
 	held             []heldStep // steps that were due while it was paused
 	// driftPPM is how much faster than the loop's its clock runs, in millionths.
 	driftPPM int64
+	// fixedRandom replaces all random numbers, unless it is 0. A simulated engine takes one for the time of each sync.
+	fixedRandom uint64
+}
+
+func (p *process) Uint64() uint64 {
+	if p.fixedRandom != 0 {
+		return p.fixedRandom
+	}
+	return p.Env.Uint64()
 }
 
 func (p *process) rate() time.Duration { return 1_000_000 + time.Duration(p.driftPPM) }

@@ -16,7 +16,11 @@ import (
 )
 
 // TestScenarios runs testdata/*.txt. raft's random election timeouts are pinned, so a
-// scenario always takes the same course.
+// scenario always takes the same course. To accept a new course, run
+//
+//	go test ./raftgroup -run TestScenarios -rewrite
+//
+// and check that the comments in the file still describe it.
 func TestScenarios(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		if filepath.Ext(path) != ".txt" {
@@ -37,12 +41,23 @@ const scenarioShard shard.ID = 5
 //	change KIND REPLICA [NODE] [, …]      add, remove, promote, demote, leave
 //	transfer to=N | isolate node=N | heal | crash node=N | start node=N | wait seconds=N
 //	show                                  each node's role and how it got its content
+//
+// These show outcomes. A file that begins with "trace" instead of "cluster" shows every message, and has the commands
+// of [transcript].
 type scenario struct {
 	c         *cluster
+	traced    *transcript
 	undecided []*outcome
 }
 
 func (s *scenario) run(t *testing.T, d *datadriven.TestData) string {
+	if d.Cmd == "trace" {
+		s.traced = newTranscript(t, d)
+		return s.traced.replicas()
+	}
+	if s.traced != nil {
+		return s.traced.run(t, d)
+	}
 	number := func(key string) int {
 		var n int
 		d.ScanArgs(t, key, &n)
