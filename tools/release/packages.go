@@ -33,8 +33,11 @@ func (r release) writePackages(p platform, installed tree) error {
 	if err := r.writePackage(p, rpm.DefaultRPM, all, "/usr/sbin/useradd"); err != nil {
 		return err
 	}
-	all["usr/share/zsh/vendor-completions/_kiloraft"] = installed[completions["zsh"]] // Debian's place
+	// Debian has other places for two files.
+	all["usr/share/zsh/vendor-completions/_kiloraft"] = installed[completions["zsh"]]
 	delete(all, "usr/"+completions["zsh"])
+	all["usr/share/doc/kiloraft/changelog.gz"] = regular(gzipped(installed[changelogPath].content))
+	delete(all, "usr/"+changelogPath)
 	return r.writePackage(p, deb.Default, all, "passwd")
 }
 
@@ -66,6 +69,8 @@ func (r release) writePackage(p platform, format nfpm.Packager, all tree, depend
 		}
 		if strings.HasPrefix(name, "etc/") {
 			content.Type = files.TypeConfigNoReplace
+		} else if name == "usr/"+changelogPath { // only an .rpm has it there
+			content.Type = files.TypeRPMDoc
 		}
 		if err := os.WriteFile(content.Source, all[name].content, 0o600); err != nil {
 			return err

@@ -20,11 +20,19 @@ const etcdModule = "test/etcd"
 type program struct {
 	name             string
 	binary, licences []byte
+	changelog        []byte // nil: it has none
 }
+
+// changelogPath is where Kiloraft's changelog lies below /usr, except in a .deb.
+const changelogPath = "share/doc/kiloraft/CHANGELOG.md"
 
 // documents returns what accompanies the binary, below /usr.
 func (p program) documents() tree {
-	return tree{"share/doc/" + p.name + "/copyright": regular(p.licences)}
+	documents := tree{"share/doc/" + p.name + "/copyright": regular(p.licences)}
+	if p.changelog != nil {
+		documents[changelogPath] = regular(p.changelog)
+	}
+	return documents
 }
 
 // runGo runs the go command for the platform, in the folder of a module.
@@ -40,8 +48,12 @@ func readKiloraft(path string, p platform) (program, error) {
 	if err != nil {
 		return program{}, err
 	}
+	changelog, err := os.ReadFile("CHANGELOG.md")
+	if err != nil {
+		return program{}, err
+	}
 	licences, err := licencesOf(p, ".", "./cmd/kiloraft")
-	return program{"kiloraft", binary, licences}, err
+	return program{"kiloraft", binary, licences, changelog}, err
 }
 
 // buildEtcdTool builds etcdctl or etcdutl.
@@ -60,7 +72,7 @@ func buildEtcdTool(name string, p platform) (program, error) {
 		return program{}, err
 	}
 	licences, err := licencesOf(p, etcdModule, pkg)
-	return program{name, binary, licences}, err
+	return program{name: name, binary: binary, licences: licences}, err
 }
 
 // listedPackage is a record of `go list`.

@@ -67,6 +67,7 @@ func TestDeb(t *testing.T) {
 	s.run("cp " + released(t, "*_ARCH.deb") + " root/this.deb")
 	s.run(inRoot(`dpkg-deb -R this.deb next; sed -i 's/^Version: .*/&.1/' next/DEBIAN/control; dpkg-deb -Znone -b next`))
 	testPackage(s, "dpkg -i this.deb", "dpkg -i next.deb", "dpkg --remove kiloraft; dpkg --purge kiloraft")
+	s.expect(inRoot("zcat /usr/share/doc/kiloraft/changelog.gz"), "# Changelog")
 }
 
 // TestRPM uses Debian's rpm, whose database does not know the package with useradd.
@@ -74,6 +75,7 @@ func TestRPM(t *testing.T) {
 	s := newRoot(t)
 	s.run("cp " + released(t, "*."+strings.TrimSpace(s.run("uname -m"))+".rpm") + " root/this.rpm")
 	testPackage(s, "rpm -i --nodeps this.rpm", "rpm --reinstall --nodeps this.rpm", "rpm -e kiloraft")
+	s.expect(inRoot("rpm --query --docfiles kiloraft"), "/usr/share/doc/kiloraft/CHANGELOG.md")
 }
 
 func TestArchive(t *testing.T) {
@@ -84,4 +86,5 @@ func TestArchive(t *testing.T) {
 	s.expect("zcat local/share/man/man1/kiloraft-backup-run.1.gz", ".SH EXAMPLES", `\fB\-\-once\fR`)
 	s.expect("cat local/share/doc/kiloraft/copyright", "Go: LICENSE", "kiloraft: LICENSE", "uplot/LICENSE",
 		"cockroachdb/pebble/v2 v", "NOTICE")
+	s.expect("cat local/share/doc/kiloraft/CHANGELOG.md", "# Changelog")
 }
