@@ -19,7 +19,7 @@ ssh() (
   cd "machines/${1#root@}" || exit; shift; line="$*"
   case ${line%% *} in
   apt-get | chown) ;;
-  cat | sed) eval "${line//\/etc\//./etc/}" ;;
+  cat | grep | sed) eval "${line//\/etc\//./etc/}" ;;
   *) echo "the test has no stand-in for: $line" >&2; exit 127 ;;
   esac
 )`

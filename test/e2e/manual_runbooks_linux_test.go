@@ -82,10 +82,7 @@ var (
 		"echo first-password >old-password", "kiloraft user add root --new-user-password-file old-password",
 		"kiloraft user grant-role root root", "kiloraft auth enable",
 	}
-	afterReplacing = []string{
-		"kiloraft kv get hello --endpoints n4.example.org:7400 # world",
-		"grep -F n3.example.org machines/{n1.example.org,n2.example.org}/etc/default/kiloraft # fails",
-	}
+	afterReplacing = []string{"kiloraft kv get hello --endpoints n4.example.org:7400 # world"}
 )
 
 // deleteOrders deletes three keys beside a backup, and writes one of them again.
