@@ -14,7 +14,61 @@ import (
 	"github.com/kiloraft/kiloraft/storage/entrycompression"
 )
 
-// applyWork is what raft asked one group to apply in a round.
+// applyWork is the committed entries that one group applies in a round.
+//
+// # The simple case
+//
+// raft hands out committed entries, and the group passes each of their operations to its Machine. The writes of all
+// groups of the round go into one batch, each with its new applied index. When that is committed, the proposers get
+// their results (round.applyAll). A leader does this as soon as it can, because callers wait.
+//
+// # Followers let entries wait
+//
+// Nobody waits for a follower. With many shards an entry has one or two operations, and to apply it alone costs a write
+// of the replicated state, a turn of the machine and a part of a batch. So a follower lets committed entries wait for
+// up to applyDelay (committedEntries). If entries 11, 12 and 13 are committed within 50 ms, it applies them together,
+// and writes one state with the applied index 13. A crash in between loses nothing: the entries are in the log, and are
+// applied after the start.
+//
+// In four cases all entries that wait are applied at once (Group.stageApply):
+//
+//   - The replica leads now. Until it has applied everything it cannot serve.
+//   - One of the entries is urgent: it changes the configuration, splits the shard, takes long to apply, or is the
+//     first one of a new leader. Others act on a new configuration at once. The child of a split needs a majority. And
+//     the callers of a former leader wait for what comes before its successor's first entry.
+//   - Many bytes wait, in this group or in all groups of the worker.
+//   - A reader waits for one of them (Group.ApplyUpTo).
+//
+// That reader may need an entry of whose commit the follower has not even heard, because a leader announces a commit
+// only with its next entry or heartbeat (Group.commitCanWait). For example, the leader has told the reader that it has
+// applied entry 12, and the follower has entry 12 with a commit index of 11. The follower then gives raft the empty
+// append that the leader has left out (Group.commitAwaited).
+//
+// Invariant: while entries wait, their group is on the worker's list and its timer is running, or it is steady and
+// awake (steady.go), or a dry run is under way. An installed snapshot replaces them.
+//
+// # Slow entries get a dry run
+//
+// Most operations read a few keys, so a worker applies them in microseconds. One that walks a range may have to pass
+// millions of deleted keys, and all groups of the worker would wait. Its leader cannot bound that: each replica
+// collects garbage for itself, and remembers other runs of deleted keys. Nor can a replica give up, because all must
+// reach the same result. A long batch reads single keys, but tens of thousands of them. So such operations are executed
+// beforehand, in a DryRun. If entries 11 to 13 are committed, and 12 walks a range:
+//
+//	worker                                     pool
+//	apply 11
+//	let 12 and 13 wait, start a dry run   ->   apply them to a copy of the machine, and to a batch
+//	step raft, and run other groups            that is thrown away; keep the outcomes of the slow operations
+//	apply 12 and 13 with these outcomes   <-
+//
+// The group takes its turns meanwhile. It appends, acknowledges, votes and sends heartbeats, so its shard keeps its
+// leader, and a slow follower delays no commit.
+//
+// Invariants:
+//
+//   - A worker applies an entry with a slow operation only after a dry run of that entry.
+//   - A group applies no entry during its dry run. So the dry run reads the state that the next turn begins with,
+//     unless a snapshot is installed. The machine refuses the results then.
 type applyWork struct {
 	group    *Group
 	entries  []*raftpb.Entry
@@ -197,28 +251,7 @@ func (g *Group) checkConfiguration(cs *raftpb.ConfState) error {
 	return nil
 }
 
-// A leader applies an entry as soon as it is committed, because callers wait for the outcome. Nobody
-// waits for a follower. With many shards an entry has one or two operations, and to apply it alone
-// means a replicated state, a turn of the state machine and a part of a batch for each of them. So a
-// follower lets committed entries wait, and applies several at once:
-//
-//	raft hands out entries               they wait
-//	the first has waited for applyDelay  the group applies all of them, with one replicated state
-//
-// A crash in between loses nothing: the entries are in the log, and are applied after the start.
-//
-// In four cases all entries that wait are applied in the same round:
-//
-//   - The replica leads now. Until it has applied everything it cannot serve.
-//   - One of the entries is urgent: it changes the configuration, splits the shard, takes long to apply, or is the first
-//     one of a new leader. Others act on a new configuration at once. The child of a split needs a
-//     majority. And the callers of a former leader wait for what comes before its successor's
-//     first entry.
-//   - A reader waits for one of them (apply.go).
-//   - Many bytes wait, in this group or in all groups of the worker.
-//
-// Invariant: while entries wait, their group is on the worker's list and its timer is running, or it is
-// steady and awake (steady.go), or a dry run is under way (apply.go). An installed snapshot replaces them.
+// The bounds on the committed entries that followers let wait.
 const (
 	applyDelay            = 50 * time.Millisecond
 	waitingBytesMax       = 64 << 10 // of one group
@@ -342,10 +375,6 @@ func (w *worker) endWait() {
 	w.waiting = w.waiting[:0]
 }
 
-// A follower learns of a commit with the next entry or heartbeat (commitCanWait), and applies it later still
-// (apply.go). A reader that waits for the follower must wait for neither. It has asked the leader for its applied
-// position, so the follower can supply the empty append that the leader has left out.
-
 // ApplyUpTo makes a follower apply its log up to an entry as soon as it has that. A leader must have applied the entry.
 func (g *Group) ApplyUpTo(p Position) {
 	g.RunOnTurn(func() {
@@ -390,25 +419,6 @@ func (g *Group) dropSuppliedAnswer(m *raftpb.Message) {
 		m.Responses = slices.Delete(m.Responses, i, i+1)
 	}
 }
-
-// Most operations read a few keys, so a worker applies them in microseconds. One that walks a range may have to pass
-// millions of deleted keys. Its leader cannot bound that: each replica collects garbage for itself, and remembers other
-// runs of deleted keys. Nor can a replica give up, because all must reach the same result. A long batch
-// reads single keys, but tens of thousands of them. So such slow operations are executed beforehand, in a dry run:
-//
-//	worker                                     pool
-//	apply up to a slow entry
-//	let the others wait, start a dry run  ->   apply them to a copy of the machine, and to a batch
-//	step raft, and run other groups            that is thrown away; keep the outcomes of the slow operations
-//	apply them with these outcomes        <-
-//
-// The group takes its turns meanwhile. It appends, acknowledges, votes and sends heartbeats, so its shard keeps its
-// leader, and a slow follower delays no commit.
-//
-// Invariants:
-//   - A worker applies an entry with a slow operation only after a dry run of that entry.
-//   - A group applies no entry during its dry run. So the dry run reads the state that the next turn begins with,
-//     unless a snapshot is installed. The machine refuses the results then.
 
 // DryRun applies operations to a copy of a Machine. It changes neither the machine nor the store.
 type DryRun interface {

@@ -101,7 +101,7 @@ type Config struct {
 	// SupportDuration is how long a node supports another one after it has heard it (support.go), unless it
 	// finds that the node is gone. No lease is longer. Default 2 s.
 	SupportDuration time.Duration
-	// ElectionTimeout is how long a silent node keeps its leaders at least (failover.go, failover.go).
+	// ElectionTimeout is how long a silent node keeps its leaders at least (failover.go).
 	// Safety does not depend on it, and nodes need not agree on it. Default: half of SupportDuration.
 	ElectionTimeout time.Duration
 	// WaitsOnlyForMetaLeader gives a long ElectionTimeout the meaning that it has in etcd: all nodes but the meta

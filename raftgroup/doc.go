@@ -1,5 +1,6 @@
 // Package raftgroup runs all raft groups of a node: thousands of RawNodes on a few
-// workers, over one storage engine and one transport.
+// workers, over one storage engine and one transport. No group has a goroutine or a timer of its own. A worker runs the
+// groups that have something to do in rounds, and gives each of them a turn.
 //
 // # Use
 //
@@ -23,56 +24,35 @@
 //     worker wait for them.
 //  4. Close the transport before the host, and the host before the engine.
 //
-// # Rounds and turns
+// # Reading order
 //
-// Each group belongs to one worker, and each worker has a queue of groups that have
-// something to do. A round takes up to 64 of them:
+// Run the example first: go run ./docs/examples/multiraft drives 1,000 groups on three hosts. Then read Host, Group and
+// Machine, and these seven subjects. Each has one file, which begins with its explanation, and a transcript in testdata
+// that shows every message.
 //
-//	for each group: its turn       pass its mail to raft, take one Ready, send messages
-//	commit one append batch        log entries, terms and votes of all groups; the worker
-//	                               does not wait for the sync, acknowledgements do
-//	commit one apply batch         committed entries of all groups, with their applied indexes;
-//	                               those of followers wait a little, and are applied together
-//	for each group: report         leadership, confirmed reads, status
+//	subject      file          explained at           transcript      what it solves
+//	a round      round.go      round                  round.txt       many groups share one batch and one sync
+//	sleep        sleep.go      sleepState             sleep.txt       idle groups get no ticks and send nothing
+//	a roll call  read.go       reads                  roll_call.txt   one message confirms all leaders of a node
+//	a failover   failover.go   suspicion              failover.txt    nodes detect a failure once for all groups
+//	a split      split.go      splitChild             split.txt       a group is born without moving data
+//	a merge      merge.go      Host.releaseAbsorbed   merge.txt       a group ends, and leaves its data to another
+//	a snapshot   snapshot.go   snapshotDelivery       snapshot.txt    a follower catches up without the log
 //
-// round.go explains why the order is safe. No group has a goroutine or a timer of its own:
-// one timer per host puts a tick into the mailbox of each group that is awake. A group without work
-// sleeps, and costs nothing (sleep.go). A host whose groups all sleep has no ticks. While many groups are
-// awake, those that hold no election get ticks only at deadlines, and appends replace their heartbeats (steady.go).
+// For example, go doc -u ./raftgroup sleepState prints the second one. The other files can be read as they are needed:
 //
-// # Other mechanisms
-//
-//   - Proposals (propose.go): all operations that wait in a group share the next entry, or
-//     the next few if they exceed 1 MiB. These are proposed together, and the next ones only
-//     when they are committed. Large entries are compressed (entry.go).
-//   - Dry runs (apply.go): an entry that reads a range or many keys is first applied to a copy of the machine, on a
-//     pool. Later entries wait for that, but the group takes its turns.
-//   - Leases: nodes support each other (support.go), so replicas can promise to vote for nobody
-//     but their leader (lease.go), and a leader knows when no other can be elected (lease.go).
-//     The lease is much shorter than the support (support.go). So a node that is gone loses its support early
-//     (failover.go), and its followers elect at once (failover.go). A long election timeout delays that,
-//     for all nodes or only for the meta shard's leader (failover.go).
-//     A node whose answers keep coming late gives up its leaders, unless those of all nodes do (step_down.go).
-//   - The journal (journal.go): while many groups are awake, the entries of an append batch share one record,
-//     and so do the applied indexes of an apply batch.
-//   - Reads (read.go): the reads of all groups share one roll call, which asks whether the promises are in force
-//     (read.go). If it fails, all reads that wait in a group share one ReadIndex.
-//   - Membership (membership.go): one learner is added or removed at a time, or one joint
-//     configuration entered or left. If a joint configuration is not left in time, the
-//     shard's leader leaves it (membership.go).
-//   - Removal (removal.go): the leader that applies a removal notifies the replica.
-//     A replica that missed the notice inquires (removal.go).
-//   - Splits (split.go): each node creates its replica of the child when it applies the
-//     split. No data moves and no snapshot is sent.
-//   - Merges (merge.go): each node gives the data of its frozen replica of the right shard to its replica of the
-//     left one when that applies the merge, or installs a snapshot from after it.
-//   - Snapshots (snapshot.go, snapshot.go, snapshot.go): the content is
-//     read when the transport is ready to send it. Large ones are ingested on a queue of
-//     their own while the group is parked. Those to learners may yield to clients (snapshot_limits.go).
-//     One that cannot fit on the receiver's disk is refused before it is sent (snapshot_limits.go). The leader keeps
-//     the log for a receiver up to 256 MiB plus twice the bytes sent, as far as its disk allows (log.go).
-//   - Long logs (log.go, log.go): all replicas keep what an absent member lacks, up to a quarter of the
-//     shard's size and within a budget of the host. The member gets it in a bounded window.
+//   - support.go, lease.go: nodes support each other, followers promise not to vote meanwhile, and so leaders get
+//     leases. Sleep, roll calls and failover all rest on this.
+//   - mailbox.go, propose.go, entry.go, apply.go: an operation's way through a group. All operations that wait share
+//     the next entry, or the next few if they exceed 1 MiB, and later ones wait until these are committed. Large
+//     entries are compressed. Followers apply several entries at once, and a slow entry gets a dry run on a pool.
+//   - steady.go, journal.go: while many groups are awake, they get ticks only at deadlines, appends replace their
+//     heartbeats, and the entries of a batch share one record, as do its applied indexes.
+//   - transfer.go, step_down.go: a leader hands over, or gives up because it cannot serve.
+//   - membership.go, replicas.go, removal.go: replicas are added, replaced and erased.
+//   - log.go, snapshot_limits.go: how long the log waits for an absent member, and what snapshots may cost.
+//   - message.go, send.go, receive.go, transport.go: bytes between nodes.
+//   - raftnode.go, stop.go, forgotten.go: raft panics, a replica fails, or a store has lost what it had synced.
 //
 // # Invariants
 //
@@ -112,21 +92,6 @@
 //
 // The package decodes no command: an operation is a byte slice, and a Result's revision only passes through. Of keys it knows
 // the spans of descriptors, which splits divide, merges join and snapshots replace.
-//
-// # Reading order
-//
-//   - group.go, host.go, machine.go: the types
-//   - round.go, host.go, mailbox.go, round.go, round.go, round.go, apply.go, apply.go: a round
-//   - propose.go, entry.go, read.go, read.go: writes and reads of clients
-//   - support.go, lease.go, lease.go, sleep.go, sleep.go, steady.go, steady.go: why most groups send
-//     nothing
-//   - support.go, failover.go, failover.go, failover.go, step_down.go: failover
-//   - read.go: how an idle leader is confirmed without a turn
-//   - replicas.go, membership.go, membership.go, membership.go, replicas.go, transfer.go,
-//     removal.go, removal.go, split.go, merge.go: what placement asks for
-//   - snapshot.go, snapshot.go, snapshot.go, log.go, send.go: followers
-//     that lag behind
-//   - message.go, send.go, receive.go: bytes between nodes
 //
 // # Number of workers
 //

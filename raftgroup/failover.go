@@ -12,29 +12,81 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// A node may end its support for another one as soon as that node's lease has expired (support.go). It does so when
-// it is sure enough that the node is gone:
+// suspicion is what a node has learned about another one since that one's last request for support. It is where a
+// failover begins: nodes end their support for a node that is gone, and its followers then elect new leaders.
+// CockroachDB's store liveness calls the first step withdrawing support. The transcript testdata/failover.txt shows
+// both steps.
+//
+// # The simple case
+//
+// In plain Raft each follower campaigns when it has not heard its leader for an election timeout. Here followers count
+// no time, and most of them sleep. They have promised not to campaign or vote while their node supports the leader's
+// node (lease.go), so the nodes detect a failure once for all groups. If node n1 dies, n2 and n3 end their support 2 s
+// after its last request (support.go), and wake the followers of its leaders.
+//
+// Two seconds are long for a client. But a short fixed timeout would depose all leaders of a node whenever it is busy
+// for a moment. So support ends early only if there is more evidence than silence.
+//
+// # Ending support early
+//
+// Each request for support names a lease, for which the support is guaranteed. It is 312 ms in a small cluster that has
+// clients. After that time, a node may end its support as soon as it is sure enough that the other node is gone:
 //
 //	heard ──► overdue ──────────────────► missed ─────────────────────► unreachable
 //	          the lease has expired,      half of the peers have been   most nodes have said that they
-//	          and the node refuses        punctual meanwhile; this      miss it too; the epoch ends
-//	          connections or has been     node tells the others
+//	          and the node refuses        punctual meanwhile; this      miss it too; the epoch of
+//	          connections or has been     node tells the others         support ends
 //	          silent for the election
 //	          timeout
 //
-// Any request of the node leads back to "heard". Each condition excludes one false alarm:
+// For example, n1's process is killed just after a request, in a cluster of three. This is what n2 sees:
+//
+//	0 ms     n1's last request arrives. Its connection breaks, and a new one is refused.
+//	312 ms   The lease expires, so n1 is overdue. n3's requests have been punctual, so n2 misses n1, and tells n3.
+//	313 ms   n3 says the same. Two of three nodes miss n1, so n2 ends the epoch and wakes n1's followers.
+//
+// If n1 loses power instead, nothing refuses the connection, and n1 is overdue after the election timeout of 1 s. Any
+// request of n1 leads back to "heard". Each condition excludes one false alarm:
 //
 //   - A connection that is reset can be opened again. So only a failed attempt to connect counts.
-//   - If this node or the whole network has stalled, all peers are late together.
-//   - If one link has failed, the other nodes still hear the node, and no election could succeed.
+//   - If n2 itself or the whole network has stalled, n3 is late too, and n2 does not miss n1.
+//   - If only the link between n1 and n2 has failed, n3 still hears n1 and does not miss it. n3's replicas keep their
+//     promises, so no election could succeed.
 //
 // If a condition is not met, the support still ends after its whole duration.
 //
-// Invariant: while an incarnation runs, its epoch does not end before grant.leasedUntil, which never decreases. A wrong
-// suspicion can therefore cause an election, but never a stale read. Refused connections and the election timeout only
-// choose a later moment.
-
-// suspicion is what a node has learned about another one since its last request for support.
+// Invariant: while a node's process runs, the support for it does not end before grant.leasedUntil, which never
+// decreases. Refused connections and the election timeout only choose a later moment. If n1 was alive after all, it has
+// stopped relying on its lease by then. So a wrong suspicion can cause an election, but never a stale read.
+//
+// # Electing the successors
+//
+// All followers of a leader become free at about the same moment, and would split their votes. So they stand for
+// election in the order of their replica IDs, standPause (half a second) apart. Replicas on suspected nodes, which
+// refuse connections or are missed, are skipped. If the leader's node is suspected, the followers wait neither for a
+// tick nor for a candidate that cannot win (succession). With replicas 2 on n2 and 3 on n3:
+//
+//   - Replica 2 stands at once.
+//   - n3 may end its support a moment later than n2. Replica 3 is still bound by its promise then. It keeps the request
+//     for a pre-vote, and answers it when it is free, so that replica 2 need not time out and ask again.
+//   - If replica 2's log ends at entry 11 and replica 3 has entry 12, replica 3 cannot vote for it. It skips replica 2,
+//     and stands at once.
+//   - Otherwise replica 3 gives replica 2 standPause to win.
+//
+// # Long election timeouts
+//
+// An election timeout above the duration of support asks for patience with machines that pause. With 10 s, n2 supports
+// a silent n1 for 10 s, and leaders wait as long for their quorum (step_down.go). The lease is not extended, so a
+// leader without a quorum serves nothing meanwhile. A node that refuses connections is still replaced when its lease
+// expires.
+//
+// etcd waits only for its leader: a follower that hangs pauses nothing. With Config.WaitsOnlyForMetaLeader, the 10 s
+// therefore apply only to the node that the local replica of the meta shard takes for its leader, and the other nodes
+// get 1.5 s. Nodes need not agree on who that is. A node without such a replica waits for nobody, because it has no
+// vote in the meta shard.
+//
+// Invariant: unless a suspicion ends it, support lasts for at least its duration of 2 s after the last request, whoever
+// leads the meta shard. No lease is longer, so a change of that leader never cuts one short.
 type suspicion struct {
 	refused  bool           // an attempt to connect has failed
 	missed   bool           // this node has told the others
@@ -214,15 +266,6 @@ func (s *nodeSupport) isMissed(node shard.NodeID) bool {
 	return g != nil && (g.missed || len(g.missedBy) > 0)
 }
 
-// When the support for a leader's node ends, its followers stand for election in order of their IDs, standPause apart.
-// That avoids split votes. If the node is suspected (failover.go), they do not wait for ticks or for each other:
-//
-//   - The first replica stands at once. Replicas on suspected nodes are skipped.
-//   - Nodes end their support at slightly different times. So a replica that is still bound keeps the candidate's
-//     request, and answers it when it is free.
-//   - A candidate that lacks entries cannot get this replica's vote, and is skipped too.
-//   - Any other candidate is given standPause to win.
-
 // succession is a replica's wait for its turn to replace a leader on a suspected node.
 type succession struct {
 	leader   shard.ReplicaID // 0: the replica does not wait, or only for Group.standAt
@@ -235,7 +278,7 @@ const standPause = 5
 // tickFollower is called with every tick of a replica that does not lead.
 //
 // While a promise is in force nobody is to be elected, and raft gets no ticks. When it ends, the leader's
-// node was silent for long enough. Then the replicas stand in turn (failover.go).
+// node was silent for long enough. Then the replicas stand in turn.
 func (g *Group) tickFollower() {
 	if g.bound() || g.host.support.silent() {
 		return
@@ -341,17 +384,6 @@ func (g *Group) countElection() {
 		g.host.stats.elections.Add(1)
 	}
 }
-
-// An election timeout above the duration of support asks for patience with machines that pause. Followers then keep
-// their promises for that long (nodeSupport.grant), and leaders wait as long for their quorum. The lease is not
-// extended, so a leader serves nothing meanwhile.
-//
-// etcd waits only for its leader: a follower that hangs pauses nothing. With Config.WaitsOnlyForMetaLeader, a long
-// timeout therefore applies only to the node that the local replica of the meta shard takes for its leader. Nodes need
-// not agree on that, and a node without such a replica waits for nobody: it has no vote in the meta shard.
-//
-// Invariant: a grant lasts for at least the duration of support after its last request, whoever leads the meta shard,
-// unless failover.go ends it. No lease is longer, so a change of the leader never cuts one short.
 
 // ElectionTimeout returns Config.ElectionTimeout, or its default.
 func (h *Host) ElectionTimeout() time.Duration { return h.cfg.ElectionTimeout }

@@ -19,12 +19,17 @@ import (
 	"github.com/kiloraft/kiloraft/storage"
 )
 
-// Host runs all groups of a node. It is the Receiver of the node's transport. It is safe for
-// concurrent use.
+// Host runs all groups of a node. It is the Receiver of the node's transport. It is safe for concurrent use. TiKV and
+// CockroachDB call its counterpart a store.
 //
-// Locks are taken in this order: worker.running, Host.createMu, Host.mu, mailbox.mu, worker.mu. A
-// worker holds running for its whole round. No other lock is held while a Machine, a callback
-// or the Transport is called.
+// With one group, a node would give raft a goroutine and a ticker. With 10,000 groups and a tick of 100 ms, that would
+// be 100,000 wake-ups a second, and no two groups could share a write. So a group has only a mailbox (mailbox.go), and
+// belongs to one of a few workers: with two workers, shard 5 belongs to worker 1 and shard 6 to worker 0. Mail puts the
+// group into its worker's run queue, from which the worker takes up to 64 groups for a round (round.go). One timer
+// gives ticks to the groups that are awake (Host.tick).
+//
+// Locks are taken in this order: worker.running, Host.createMu, Host.mu, mailbox.mu, worker.mu. A worker holds running
+// for its whole round. No other lock is held while a Machine, a callback or the Transport is called.
 type Host struct {
 	cfg       Config
 	env       env.Env

@@ -10,22 +10,42 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// promise is what a replica has promised to the leader that it follows: to vote for nobody else, and
-// not to campaign, while this node supports the leader's node in one epoch (support.go). Learners and
-// replicas without a state promise, too: to the leader they may be voters.
+// promise is what a replica has promised to the leader that it follows: to vote for nobody else, and not to campaign,
+// while this node supports the leader's node in one epoch (support.go). The promises of a majority give the leader a
+// lease. CockroachDB calls this fortifying the leader, and the result a leader lease.
 //
-// A promise is made on the group's turn, with every append and heartbeat. The answer tells the leader
-// the epoch. It ends
+// # The simple case
 //
-//   - when its epoch ends,
+// raft has a similar rule of its own: a follower refuses votes for an election timeout after it has heard a leader. But
+// that needs heartbeats and ticks. A promise needs neither. Say that node n2 supports n1 in epoch 7, and its replica
+// gets an append or a heartbeat from the leader on n1. It promises on that turn, and its answer names epoch 7. If the
+// replica on n3 asks for its vote an hour later, and epoch 7 still lasts, it does not answer (Group.mayAnswer).
+//
+// Learners and replicas without a state promise too, because to the leader they may be voters. A replica with a promise
+// gives raft no ticks, so raft's own timeout never runs out. The end of a promise therefore makes raft forget the
+// leader. A promise ends
+//
+//   - when its epoch ends (failover.go),
 //   - when the replica follows a later leader,
-//   - when the leader releases it, because it does not lead any more (lease.go),
-//   - or when a vote request proves that the leader's time is over: the leader has ordered another
-//     replica to take over, or the candidate has an entry of a later term.
+//   - when the leader releases it, because it does not lead any more (step_down.go),
+//   - or when a request for a vote proves that the leader's time is over: the leader has ordered the candidate to take
+//     over, or the candidate has an entry of a later term.
 //
-// raft has a similar rule of its own. A follower refuses votes for an election timeout after it has
-// heard a leader. That timeout is counted in ticks, and a replica with a promise gets none. So the end
-// of a promise makes raft forget the leader.
+// # The lease
+//
+// A leader has a lease while, by its node's clock, no other replica can be elected. A read relies on the lease only if
+// it may trust that clock (read.go). A leader has one if all of this holds on its turn (Group.hasLease):
+//
+//   - raft says that it leads, and it has applied an entry of its term.
+//   - A majority has promised in this term, itself included, and the nodes of that majority guarantee their support
+//     now, in the epochs of these promises. If n2's replica has promised in epoch 7 and n2 supports n1 in epoch 8, the
+//     promise does not count: the replica was free in between.
+//   - It has not ordered another replica to take over in this term. The order may arrive at any time, and that
+//     replica's requests for votes override all promises.
+//
+// The majority is looked for anew each time, in the configuration that is applied now, and in both of its halves while
+// it is joint. For example, n1 and n2 are a majority of n1, n2 and n3. While n4 and n5 replace n2 and n3, the leader
+// also needs the promise of n4 or n5.
 type promise struct {
 	term   uint64 // 0: there is none
 	leader shard.ReplicaID
@@ -137,24 +157,6 @@ func (g *Group) endPromise() {
 }
 
 // leadershipTerms is what a replica knows of its own time as a leader.
-//
-// A leader has a lease while, by its node's clock, no other replica can be elected. A read relies on the lease only if
-// it may trust that clock (read.go). A leader has one if all of this holds on its turn:
-//
-//   - raft says that it leads, and it has applied an entry of its term;
-//   - a majority has promised in this term to vote for nobody else, itself included, and the nodes of
-//     that majority have granted this node leases in the epochs of their promises (support.go);
-//   - it has not ordered another replica to take over in this term: the order may arrive at any time.
-//
-// The majority is looked for anew each time, in the configuration that is applied now, and in both of its
-// halves while it is joint. After a change of members, another majority has made other promises.
-//
-// A deposed leader may be unable to campaign, and its node keeps the promises of the others alive. So
-// whoever led and hears of no leader releases all members, with every election timeout.
-//
-// So does the node of a leader that hears nobody, or gets every answer too late. Clients do not reach that
-// leader. It steps down soon after the support of a majority has run out (stepDownIfUnsupported), and
-// at once if its node has resigned.
 type leadershipTerms struct {
 	led          uint64 // the last term in which this replica has sent something as a leader
 	leaderless   uint64 // ticks since this replica has known a leader

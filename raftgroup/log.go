@@ -11,22 +11,50 @@ import (
 	"github.com/kiloraft/kiloraft/storage"
 )
 
-// truncate deletes the oldest entries of a log, in the batch of an apply. applied is the index that an
-// earlier batch has applied. What is deleted up to there is not needed after a crash either: the WAL
-// contains that earlier batch before this one.
+// truncate deletes the oldest entries of a log, in the batch of an apply. applied is the index that an earlier batch
+// has applied. What is deleted up to there is not needed after a crash either: the WAL contains that earlier batch
+// before this one.
 //
-// In the simple case every replica has acknowledged an entry, the leader included, and nobody needs it any
-// more. The leader knows up to where that is so, and tells its followers with each append (tellHeld). All of
-// them delete these entries soon. So most entries are deleted before a memtable is flushed, and never get into a
-// table.
+// # The simple case
 //
-// If a replica is down, the logs grow. Their limit is LogBytesMax, or more in a large shard (log.go).
-// Above it leader and followers decide for themselves. They all
-// keep the newest quarter of the entries up to applied. So a follower that is only a little behind needs no
-// snapshot, not even from a new leader. A leader also keeps
+// If all three replicas have acknowledged entry 100, the leader included, nobody needs the entries up to it any more.
+// The leader tells its followers that index with each append (tellHeld), and each replica deletes these entries soon
+// after it has applied them. So most entries are deleted before a memtable is flushed, and never get into a table.
+//
+// # A member is absent
+//
+// If node n3 is down, the logs on n1 and n2 grow. What they delete now, n3 can get only as a snapshot. They wait for it
+// up to their limit, which is Config.LogBytesMax (4 MiB). Above it leader and followers decide for themselves. They all
+// keep the newest quarter of the entries up to applied, so of entries 1 to 1,000 those after 751. A follower that is
+// only a little behind then needs no snapshot, not even from a new leader. A leader also keeps
+//
 //   - what active followers lack, up to truncationForcedTimes LogBytesMax, or as much above a higher limit;
-//   - what the receivers of snapshots need next, while they make progress, up to outgoingSnapshots.logBytesMax or
-//     the limit of a long log. Otherwise a receiver needs another snapshot.
+//   - what the receivers of snapshots need next, while they make progress, up to outgoingSnapshots.logBytesMax or the
+//     limit of a long log. Otherwise a receiver needs another snapshot (snapshot.go).
+//
+// # Long logs
+//
+// If n3 has missed 10 MiB of a shard of 400 MiB, it should get these, and not a snapshot. So while a member lacks its
+// entries, the limit of a log is a quarter of the shard's size, here 100 MiB. It is a long log then. Followers keep one
+// too, because any of them may lead when the member returns. Nothing about it is stored. After a start or an election
+// heldByAll is 0, so the whole log counts as needed.
+//
+// A long log is truncated on any turn, and not only with an apply, because its group may never get another write
+// (truncateLongLog). A leader sleeps only after every member has answered a heartbeat, and that tells them what all
+// replicas have.
+//
+// Invariant: what the long logs of a host have above LogBytesMax stays within its budget. A log that finds the budget
+// exceeded is truncated like that of a small shard.
+//
+// # The member returns
+//
+// raft reads up to inflightBytesMax (32 MiB) for a follower in one step. When n3 returns, 100 leaders with long logs
+// would do that at once: they would hold 3 GiB, stall their workers, and overflow the queue to n3. So followers that
+// are far behind share a quarter of a queue's size, here about 160 KiB each (raftStorage.Entries). Each may have one
+// message in flight in any case.
+//
+// Learners keep raft's own window. They are few, and the logs that are kept for a dead node must not slow its
+// successor.
 func (g *Group) truncate(b *storage.Batch, applied uint64) error {
 	err := g.log.Truncate(b, g.lastToTruncate(applied))
 	if g.longLog.limit > 0 {
@@ -109,17 +137,7 @@ func (g *Group) slowestActive() uint64 {
 	return slowest
 }
 
-// A replica that has missed a few megabytes of a large shard should get these, and not a snapshot. So a log may exceed
-// Config.LogBytesMax while a member lacks its entries, up to a quarter of the shard's size. It is a long log then.
-// Followers keep one too, because any of them may lead when the member returns.
-//
-// Nothing about it is stored. After a start or an election heldByAll is 0, so the whole log counts as needed.
-//
-// A long log is truncated on any turn, and not only with an apply: its group may never get another write. A leader
-// sleeps only after every member has answered a heartbeat, and that tells them what all replicas have.
-//
-// Invariant: what the long logs of a host have above LogBytesMax stays within its budget. A log that finds the budget
-// exceeded is truncated like that of a small shard.
+// longLog is the state of a log that may exceed Config.LogBytesMax, because a member lacks its entries.
 type longLog struct {
 	limit   int64  // 0 unless the log is long. It does not fall: a split's child is created by its parent's log
 	charged int64  // to the host's budget
@@ -213,11 +231,7 @@ func (g *Group) truncateLongLog(r *round) {
 	}
 }
 
-// raft reads up to inflightBytesMax for a follower in one step. When a node returns, all leaders with long logs would do
-// that at once: they would hold gigabytes, stall their workers, and overflow the queues to that node. So followers
-// that are far behind share a quarter of a queue's size. Each may have one message in flight in any case.
-//
-// Learners keep raft's own window. They are few, and the logs that are kept for a dead node must not slow its successor.
+// The window of the followers that catch up from long logs.
 const (
 	catchUpQueueDivisor = 4
 	catchUpBytesMin     = 64 << 10

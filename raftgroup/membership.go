@@ -11,14 +11,6 @@ import (
 	"github.com/kiloraft/kiloraft/storage"
 )
 
-// A membership change names the epoch that it is for. The epoch is compared when the change is
-// proposed and again when it is applied, so the caller needs no memory of earlier changes.
-//
-// A voter is never removed in one step, because a crash could strand the rest. Take two voters
-// of which one is removed. The other may forget in a crash that the removal was committed,
-// and then needs the vote of a replica that does not exist any more. So a voter is demoted by a
-// joint change first, and removed when it is a learner.
-
 // ProposeMembership proposes a membership change in a term in which this replica leads. done is
 // called exactly once, on the group's turn or, if the group has stopped, at once:
 //   - nil: the change was applied.
@@ -31,6 +23,54 @@ func (g *Group) ProposeMembership(term uint64, m shard.MembershipChange, done fu
 	g.pushRequest(request{run: func() { g.proposeMembership(term, &m, done) }, abandon: done})
 }
 
+// proposeMembership is ProposeMembership on the group's turn. Voters change by Raft's joint consensus, which
+// CockroachDB calls an atomic replication change.
+//
+// # The simple case
+//
+// Replicas 1, 2 and 3 vote, and replica 4 is to replace 3. That takes four entries:
+//
+//	add 4 as a learner        it catches up, and has no vote
+//	promote 4 and demote 3    the configuration is joint: a quorum is a majority of 1, 2, 3 and one of 1, 2, 4
+//	leave the joint one       1, 2 and 4 vote, and 3 is a learner
+//	remove learner 3          it is erased (removal.go)
+//
+// Each change names the epoch of the descriptor that it is for. The epoch is compared when the change is proposed and
+// again when it is applied, so the caller needs no memory of earlier changes.
+//
+// A voter is never removed in one step, because a crash could strand the rest. Take voters 1 and 2, of which 2 is
+// removed and erased. Replica 1 may forget in a crash that the removal was committed, and then needs the vote of a
+// replica that does not exist any more. As a learner, replica 2 is still there to give it.
+//
+// # A joint configuration must not last
+//
+// It needs two majorities. The node that asked for it is expected to leave it, but may have failed. So after an
+// election timeout the shard's leader leaves it by itself (Group.leaveJoint). If replica 3 leads, it must not do that,
+// because it would lead a shard in which it has no vote. It hands leadership over first, and without delay, to a
+// replica that stays a voter.
+//
+// # Votes tell what is committed
+//
+// A replica uses a new configuration when it knows that the change is committed. So for a moment some replicas use the
+// old one and some the new one. If the leader dies then, the two may block each other for ever. Say that leader 1 dies
+// just after the joint configuration was left:
+//
+//	replica   last entry             knows that the leave is committed
+//	2 and 4   the leave              no: each needs a majority of 1, 2, 3 too, so the vote of 3
+//	3         one after the leave    yes: it is a learner, never stands, and refuses shorter logs
+//
+// A promoted learner with the longest log blocks the others likewise, if it does not know yet that it may stand.
+//
+// Invariant: a candidate and those whom it asks for their votes tell each other up to where the log is committed
+// (Group.tellCommitted). That an entry is committed stays true for ever, whoever says it. So replica 2 learns of the
+// commit from the refusal of 3, stands again, and needs only the vote of 4. In general, if one of the living replicas
+// knows that the change is committed, the one with the longest log learns it, and needs no vote of a replica that has
+// left. If none knows, all use the old configuration, and the one with the longest log wins there. TiKV's raft-rs does
+// the same (maybe_commit_by_vote).
+//
+// The rejected alternative: the leader sends replica 3 no entry after the leave until a majority of the new voters has
+// one. That is not enough if leaders change. A new leader that does not know that the leave is committed needs the
+// acknowledgements of replica 3, and so has to send it entries.
 func (g *Group) proposeMembership(term uint64, m *shard.MembershipChange, done func(error)) {
 	current, leads := g.raft.leads()
 	if !leads || current != term {
@@ -193,14 +233,6 @@ func (g *Group) applyMembership(b *storage.Batch, w *applyWork, at Position, e *
 	return nil
 }
 
-// A joint configuration needs two majorities, so it must not last. The node that asked
-// for it is expected to leave it, but may have failed. So after an election timeout the
-// shard's leader leaves it by itself.
-//
-// A leader that ceases to vote when the joint configuration is left must not do that: it would
-// lead a shard in which it has no vote. It hands leadership over first, and without delay, to a
-// replica that stays a voter.
-
 // jointConfiguration is a leader's way out of a joint configuration.
 type jointConfiguration struct {
 	active        bool   // the applied configuration is joint
@@ -296,29 +328,6 @@ func (f *followers) isBetterTarget(a, b *knownReplica) bool {
 	}
 	return f.progress[a.id].Match > f.progress[b.id].Match
 }
-
-// A replica uses a new configuration when it knows that the change is committed. So for a moment
-// some replicas use the old one and some the new one. If the leader dies then, the two may block
-// each other for ever. Replicas 1, 2 and 3 vote, 4 replaces 3, and leader 1 dies just after the
-// joint configuration was left:
-//
-//	replica   last entry             knows that the leave is committed
-//	2 and 4   the leave              no: each needs a majority of 1, 2, 3 too, so the vote of 3
-//	3         one after the leave    yes: it is a learner, never stands, and refuses shorter logs
-//
-// A promoted learner with the longest log blocks the others likewise, if it does not know yet that
-// it may stand.
-//
-// Invariant: a candidate and those whom it asks for their votes tell each other up to where the
-// log is committed. That an entry is committed stays true for ever, whoever says it. So if one of
-// the living replicas knows that the change is committed, the one with the longest log learns it.
-// It stands then, and needs no vote of a replica that has left. If none knows, all use the old
-// configuration, and the one with the longest log wins there.
-//
-// The rejected alternative: the leader sends replica 3 no entry after the leave until a majority of
-// the new voters has one. That is not enough if leaders change. A new leader that does not know
-// that the leave is committed needs the acknowledgements of replica 3, and so has to send it
-// entries. TiKV's raft-rs does as we do (maybe_commit_by_vote).
 
 // tellCommitted adds the applied position to a vote message. raft uses neither field there.
 func (g *Group) tellCommitted(m *raftpb.Message) {

@@ -482,13 +482,12 @@ func (r *messageReader) snapshot(m *raftpb.Message) {
 	m.Snapshot = s
 }
 
-// The numbers in raft's messages and entries are pointers. raft keeps the pointers that it is given: an answer points to
-// the sender's ID in the request, and its log, its messages and storage.Log share their entries.
+// messageFields are the numbers of a message. In raft's messages and entries these are pointers, and raft keeps the
+// pointers that it is given: an answer points to the sender's ID in the request, and its log, its messages and
+// storage.Log share their entries.
 //
 // Invariant: a message or an entry that raft has got never changes, and so its memory is not used for another one. A
 // message of a Ready belongs to the group, which may let one of its fields point elsewhere, but writes through none.
-
-// messageFields are the numbers of a message.
 type messageFields struct {
 	kind                               raftpb.MessageType
 	reject                             bool

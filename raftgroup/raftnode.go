@@ -13,11 +13,18 @@ import (
 	"github.com/kiloraft/kiloraft/storage"
 )
 
-// raftNode is a group's RawNode and what the group knows of it. A split that writes the
-// state of an uninitialized replica replaces the RawNode (Group.loadSplitState).
+// raftNode is a group's RawNode and what the group knows of it. A split that writes the state of an uninitialized
+// replica replaces the RawNode (Group.loadSplitState).
+//
+// raft panics if its log cannot be read, or if the log or a message contradicts what it knows. With one group that ends
+// the process, and little is lost. Here one damaged entry of shard 5 would end thousands of sound groups. So all calls
+// that change a RawNode pass through this type. After a panic the RawNode is broken: these calls do nothing, it has no
+// Ready, and the replica stops before its turn ends.
+//
+// Invariant: nothing that raft has done in the call that panicked, or since the last Ready, leaves the RawNode.
 type raftNode struct {
 	*raft.RawNode
-	broken    error             // raft has panicked (raftnode.go)
+	broken    error             // raft has panicked
 	instance  uint64            // number of the RawNode; responses to an earlier one are dropped
 	hardState storage.HardState // term and vote as last staged
 	commit    uint64            // commit index at the last Ready
@@ -96,12 +103,6 @@ func (n *raftNode) updateProbing() {
 		})
 	}
 }
-
-// raft panics if its log cannot be read, or if the log or a message contradicts what it knows. That would end
-// thousands of sound groups. So all calls that change a RawNode pass through this file. After a panic
-// the RawNode is broken: these calls do nothing, it has no Ready, and the replica stops before its turn ends.
-//
-// Invariant: nothing that raft has done in the call that panicked, or since the last Ready, leaves the RawNode.
 
 // ErrRaftPanicked is why a replica has stopped if raft could not go on.
 var ErrRaftPanicked = errors.New("raft has panicked")

@@ -11,20 +11,69 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// reads are a group's reads until it is confirmed that this replica leads.
+// reads are a group's reads until it is confirmed that this replica still leads. Usually a roll call does that, which
+// is like one ReadIndex for all groups of the node. TiKV uses a lease or a ReadIndex of the one region instead. The
+// transcript testdata/roll_call.txt shows roll calls, and one that fails.
 //
-// In the simple case a quorum has promised to vote for nobody else, and the node finds out that these promises are in
-// force (read.go). Then the commit index covers every write that was acknowledged before the reads arrived, and
-// they wait only until that index is applied.
+// # The simple case
 //
-// Otherwise raft's ReadIndex asks the followers, which wakes the group. A read may only use a ReadIndex that was requested
-// after the read arrived. So one ReadIndex is in flight at a time, and all reads that arrive meanwhile
-// share the next one.
+// A leader may have been replaced without knowing it. For example, node n1 is cut off, n3 is elected and writes a=2,
+// and n1 still has a=1. So raft offers ReadIndex: the leader notes its commit index, sends heartbeats, and serves the
+// read when a quorum has answered and that index is applied.
 //
-// A deposed leader's ReadIndex must not be confirmed by its successor. So a ReadIndex is
-// requested only while this replica leads and has applied an entry of its term. Neither
-// MsgReadIndex nor its response is accepted from the network. And raft gets no context of a heartbeat
-// that it has not made (sleep.go).
+// That costs messages for each group that is read, and keeps the group from sleeping. A lease costs none, but relies on
+// the clock (lease.go). If n1's virtual machine is paused for a minute and its clock stands still, n1 resumes with a
+// lease that has long ended. So a lease confirms a read only if the read or the node is set to trust the clock.
+//
+// # The roll call
+//
+// A follower promises to vote for nobody else while its node supports the leader's node in one epoch (support.go,
+// lease.go). So it is enough to ask the nodes whether these epochs still last, and one question serves all groups:
+//
+//	n1 leads shards s5 and s6                        n2's replicas of both have promised in epoch 7
+//
+//	reads arrive at s5 and s6
+//	"call 41; I know revision 900"            ->
+//	                                          <-     "call 41, revision 900: I support you in epoch 7"
+//	n1 and n2 are a quorum of both shards,
+//	so both leaders serve their reads
+//
+// An epoch that has ended never comes back. So n2's replicas had voted for no successor when call 41 was sent, however
+// late the answer arrives. n2's transport answers by itself, and no group wakes on either node.
+//
+// If n2 names another epoch or does not answer, n1 asks n3. If no quorum confirms the promises within about 1.5 s, the
+// roll call has failed, and the group's reads share a ReadIndex. A leader that has no promises of a quorum uses
+// ReadIndex from the start. Package rollcall chooses whom to call, and lists the other evidence that can save a call.
+//
+// # The rules
+//
+//   - A confirmation counts only if it was requested after the read arrived. A read that arrives while call 41 is under
+//     way waits for call 42, because n2 may have answered call 41, ended the epoch and helped n3 to commit a write
+//     before that read. All reads that arrive meanwhile share call 42. Likewise, a group has one ReadIndex in flight,
+//     and later reads share the next one.
+//   - A read at a revision is the exception. Revisions order the writes of all shards, and are allocated in ascending
+//     order. Revision 900 was allocated before n2 answered, so any successor writes only above it. The answer to call
+//     41 therefore confirms every read at revision 900 or below, whenever it arrives.
+//   - A confirmed read waits until the commit index that the leader noted for it is applied. If entry 12 was committed
+//     then and only 11 is applied, the read waits for entry 12.
+//   - A new leader confirms nothing until it has applied an entry of its own term. For example, n1 commits entry 12,
+//     answers the client and dies. n2 is elected with entry 12 in its log, but its commit index is still 11. Only when
+//     its own first entry, 13, is applied is its state known to have all acknowledged writes.
+//   - A deposed leader's ReadIndex is not confirmed by its successor, to which raft would forward it. So a ReadIndex is
+//     requested only while this replica leads, and neither MsgReadIndex nor its response is accepted from the network.
+//   - raft gets no context of a heartbeat that it has not made, because it would take that for a confirmation
+//     (sleep.go).
+//
+// # Without a turn
+//
+// A leader is settled while it has no successor and has applied its whole log. Its visible state is then the newest
+// one, so a watch on a thousand idle shards needs only the confirmation, and no turn of any group. Any goroutine can
+// find out whether epochs last. But the promises, the term, the members and the log belong to the group's turn, so the
+// leader publishes its promises for Group.ConfirmSettled and Group.IsSettled.
+//
+// It publishes them only from the end of one turn to the beginning of the next. So they are withdrawn before the group
+// proposes a split, orders a transfer, steps down or votes. Group.Status would be too late: if n1 orders n2 to take
+// over, the order leaves during the turn, and n2 may lead before n1 has published its next status.
 type reads struct {
 	g         *Group
 	waiting   []ReadRequest
@@ -280,15 +329,7 @@ func newRollCalls(h *Host) *rollcall.Caller {
 // RollCalls returns what confirms the leaders of this host.
 func (h *Host) RollCalls() *rollcall.Caller { return h.rollCalls }
 
-// A leader is settled while it has no successor and has applied its whole log. A read would then be served from the
-// state that is visible already. Group.ConfirmSettled finds that out without a turn.
-//
-// Any goroutine can find out whether the support of nodes lasts. The promises, the term, the members and the log change
-// only on the group's turn, and so does all that the group tells others about them.
-//
-// Invariant: the promises are published from the end of one turn to the beginning of the next. So they are withdrawn
-// before the group proposes a split, orders a transfer, steps down or votes. Status is too stale for this: it is
-// published after the turn's messages have left.
+// settledState has the promises to a leader that has applied its whole log, for other goroutines.
 type settledState struct {
 	published atomic.Pointer[settledLeader] // nil during a turn
 	last      *settledLeader                // is published again while it is equal; used on the turn only

@@ -14,29 +14,65 @@ import (
 	"github.com/kiloraft/kiloraft/shard/quarantine"
 )
 
-// A replica is erased when there is evidence that it was removed from its shard. The evidence
-// must stay true forever, because nothing brings the data back, except after a recovery or a quarantine
-// (removal.go). Replica IDs are given in ascending order and never twice, so there are two kinds of
-// it, besides the end of the whole shard by a recovery (Host.GiveUp) or a merge (merge.go):
-//
-//   - An applied descriptor does not list the replica, and its next replica ID is higher. No
-//     later descriptor will list it (shard.Descriptor.WasRemoved). The replica finds this in its
-//     own state, or a member tells it.
-//   - A message to a higher replica ID of the shard arrives on this node. The shard gives a node
-//     another replica only when the earlier one was removed.
-//
-// The leader that applies a removal sends the replica a notice. If the notice is lost, a member
-// that gets any message from the replica answers with another one. A learner without a leader
-// sends no messages, so it inquires (removal.go).
-//
-// In place of its records, log and data it leaves a replica tombstone. Without that a delayed
-// message would create the replica again, with an empty log and no memory of its votes.
-
 // ErrRemoved means that the replica was removed from its shard, and that this is final.
 var ErrRemoved = errors.New("the replica was removed from its shard")
 
-// removal is what a group knows of removed replicas, its own among them. Its own evidence is in
-// the mailbox (mailbox.nextAllowedReplica), because it wakes the group.
+// removal is what a group knows of removed replicas, its own among them. Its own evidence is in the mailbox
+// (mailbox.nextAllowedReplica), because it wakes the group. CockroachDB calls the erasure of such replicas replica GC.
+//
+// # The simple case
+//
+// A shard removes replica 3, which is on node n3. The leader stops sending entries to it, so replica 3 may never apply
+// its own removal. The leader that applies the removal therefore sends it a notice, and n3 erases the replica.
+//
+// In place of its records, log and data it leaves a replica tombstone, with the lowest ID that the shard may use on n3
+// again. Without that a delayed message would create replica 3 anew, with an empty log and no memory of its votes.
+//
+// # Evidence
+//
+// A replica is erased only on evidence that stays true for ever, because nothing brings the data back. Silence is none.
+// Replica IDs are given in ascending order and never twice, so there are two kinds, besides the end of the whole shard
+// by a recovery (Host.GiveUp) or a merge (merge.go):
+//
+//   - An applied descriptor does not list the replica, and its next replica ID is higher (shard.Descriptor.WasRemoved).
+//     One that lists 1, 2 and 4, and has the next ID 5, proves that 3 was removed. It says nothing about replica 5,
+//     which may have been added since. The replica finds this in its own state, or a member tells it.
+//   - A message to a higher replica ID of the shard arrives on this node. The shard gives n3 replica 5 only when
+//     replica 3 was removed.
+//
+// # If the notice is lost
+//
+// A member that gets any message from a removed replica answers with another notice. But if n3 was away, its leader has
+// forgotten it, and a learner without a leader sends nothing. So a replica that has heard of no leader for two election
+// timeouts inquires: it asks the nodes, one after the other, whether it was removed. A replica that has stopped does so
+// too. And so does one that stays frozen, whoever leads it, because a majority of its shard may be orphans (merge.go).
+//
+// It asks the nodes of the members that it knows first, because they learn of a removal first. Then it asks all other
+// nodes, because every one of those members may have left the shard too. With each pass over all nodes the interval
+// doubles, so a shard without a majority costs next to nothing.
+//
+// # Data that may still be needed
+//
+// A recovery makes one replica its shard's only voter, and removes all others. They may have acknowledged writes that
+// the recovered replica lacks. So before such a replica is erased, a copy of its store is set aside
+// (storage.Engine.SetAside). Most replicas of a node learn of a recovery at about the same time, so one copy is made
+// for all of them, setAsideDelay after the first.
+//
+// The evidence tells the two kinds of removal apart. Replica IDs grow by one with each new replica, but a recovery
+// leaves a gap of at least shard.RecoveryJump. So replica 3 was removed as usual if the next allowed ID is 5, and by a
+// recovery if that is two million. The gap stays, however late the replica learns of its removal, and whatever became
+// of the shard since.
+//
+// Invariant: a replica that was removed by a recovery is erased only when a copy of the store is durable that was begun
+// after the replica had stopped. A crash in between brings the replica back. It learns of its removal again, and
+// another copy is made.
+//
+// Data in quarantine differs from that of the other replicas. It is set aside too, because the minority may be right.
+// There are three ways in which it could go:
+//
+//   - Its replica is removed. The removal waits for the copy.
+//   - A snapshot replaces it, or absorbs its replica. The snapshot is refused until there is a copy.
+//   - A split has no child on this node (split.go). A split cannot wait, so the parent's replica stops.
 type removal struct {
 	g *Group
 	// descriptor has the next replica ID and the members of the applied descriptor, and nothing
@@ -246,16 +282,7 @@ func (h *Host) hasTombstone(id shard.ID, replica shard.ReplicaID) (bool, error) 
 	return found && replica < t.NextReplica, err
 }
 
-// A replica that was removed while its node was away may never get a notice: its leader has
-// forgotten it, and as a learner it sends nothing that a member would answer. So a replica that
-// has heard of no leader for long asks the nodes, one after the other, whether it was removed. A
-// replica that has stopped does so too. And so does one that stays frozen, whoever leads it: a
-// majority of its shard may be orphans (merge.go).
-//
-// It asks the nodes of the members that it knows first, because they learn of a removal first.
-// Then it asks all other nodes, because every one of those members may have left the shard too.
-// With each pass over all nodes the interval doubles, so a shard without a majority costs next to
-// nothing.
+// The pace of inquiries.
 const (
 	inquiryAfterTimeouts       = 2  // election timeouts without a leader before the first inquiry
 	inquiryIntervalTimeoutsMax = 32 // the longest interval between two inquiries
@@ -333,28 +360,8 @@ func (g *Group) nodesToAsk() []shard.NodeID {
 	return nodes
 }
 
-// A recovery makes one replica its shard's only voter, and removes all others. They may have
-// acknowledged writes that the recovered replica lacks. So before a replica is erased that was
-// removed by a recovery, its store is set aside (storage.Engine.SetAside).
-//
-// The evidence of a removal tells the two kinds apart. Replica IDs grow by one with each new
-// replica, but a recovery leaves a gap of at least shard.RecoveryJump. The gap stays between a
-// replica and all that follow it, however late the replica learns of its removal, and whatever
-// became of the shard since.
-//
-// Most replicas of a node learn of a recovery at about the same time. The store is set aside
-// once for all of them: setAsideDelay after the first.
-//
-// Invariant: a replica that was removed by a recovery is erased only when a copy of the store is
-// durable that was begun after the replica had stopped. A crash in between brings the replica back.
-// It learns of its removal again, and another copy is made.
-//
-// Data in quarantine is set aside too, because the minority may be right. There are three ways in which it could go:
-//
-//   - Its replica is removed. The removal waits for the copy.
-//   - A snapshot replaces it, or absorbs its replica. The snapshot is refused until there is a copy.
-//   - A split has no child on this node (split.go). A split cannot wait, so the parent's replica stops.
 const (
+	// setAsideDelay is how long a copy of the store waits for further replicas that a recovery has removed.
 	setAsideDelay = 5 * time.Second
 	// setAsideBackoff is the time until the next attempt after one that has failed, for example
 	// because the disk is full.

@@ -12,53 +12,73 @@ import (
 	"github.com/kiloraft/kiloraft/storage/entrycompression"
 )
 
-// A round is one pass of a worker over up to 64 of its groups.
+// round is one pass of a worker over up to 64 of its groups, in which they share their writes and one sync. One group's
+// part in a round is its turn. In TiKV this is the job of the batch system. The transcript testdata/round.txt shows the
+// messages and syncs of some rounds.
 //
-// The simple case is one group. raft wants entries, term and vote on disk before it
-// acknowledges them, and hands out committed entries to apply:
+// # The simple case
+//
+// A node with one group runs a loop. raft does no I/O. It returns a Ready, which lists what to send, store and apply:
 //
 //	for {
 //		step(mailbox.take())            // messages, proposals, ticks
 //		ready := Ready()
-//		send(ready.Messages)
-//		append(ready.Entries); sync()
-//		send(ready.Responses)           // votes and acknowledgements
+//		send(ready.Messages)            // such as a leader's appends and heartbeats
+//		append(ready.Entries); sync()   // with the term and the vote
+//		send(ready.Responses)           // votes and acknowledgements, which say that something is on disk
 //		apply(ready.CommittedEntries)
 //	}
 //
-// With thousands of groups this costs one sync for each of them, and each waits for the
-// syncs of all others. So a round carries out each line for all its groups before the next
-// line, with one batch per line. And it does not wait for the sync: the engine calls back when
-// that is done, which may be several rounds later.
+// # Many groups
+//
+// With a sync of 2 ms, that loop needs two seconds to append one entry to each of 1,000 groups. So a round executes
+// each line for all its groups before the next line, and all their writes of one line go into one batch. Nor does the
+// worker wait for the sync. It goes on with the next round, and the engine calls back when the sync is done.
 //
 //	groups := worker.takeGroups()
 //	for g in groups { g.turn() }        // step, take one Ready, send its messages
-//	send a roll call                    // one for the reads of all groups
-//	commit(appends); request sync       // entries, terms and votes of all groups
-//	commit(applies)                     // committed entries of all groups; followers wait for more
-//	                                    // of them (apply.go)
-//	for g in groups { g.finishTurn() }  // report leadership, confirmed reads, status
-//	for g in groups { g.release() }     // back into the queue if there is more to do
+//	send a roll call                    // one for the reads of all groups (read.go)
+//	commit(appends); request a sync     // entries, terms and votes of all groups
+//	commit(applies)                     // committed entries of all groups (apply.go)
+//	for g in groups { g.finishTurn() }  // report leadership, confirmed reads and status
+//	for g in groups { g.release() }     // back into the run queue if there is more to do
 //
-//	when the sync is done: send responses
+//	when the sync is done, perhaps several rounds later: send the responses
 //
-// What could break, and the rule that prevents it:
+// To commit a batch means to add it to the engine's write-ahead log (WAL) and make it visible. Only a sync makes it
+// durable, together with all batches before it. So a crash keeps a prefix of the batches.
 //
-//   - A response leaves although an earlier write of its group, from a round that needed no
-//     sync, is not durable. Each group knows whether it has such writes, and a response waits
-//     for a sync that covers them (round.go).
-//   - A crash keeps an applied entry and loses it from the log. raft hands out an entry to apply
-//     only in a later round than its append, and the WAL keeps a prefix. So neither of them has
-//     to be durable for the other's sake (Group.stepWritten).
-//   - A crash keeps data without the applied index, and the entry is applied again. Both are
-//     in one batch (apply.go).
-//   - A proposer or reader is answered from a state that is not visible yet. raft, the machine,
-//     proposers and readers learn of entries after the apply batch is committed, in that order.
-//   - A group goes on after a write has failed. The worker stops for good, and its groups stay
-//     in the round.
+// # When a response may leave
 //
-// A leader's own appends need no rule: they are sent to followers before they are durable here,
-// because raft counts the leader's own acknowledgement like any other, after its sync.
+// Usually a response belongs to a write of the same round, and leaves when that round's sync is done. But a response
+// may have no write of its own. For example, node n2 votes for n1 in term 7, and requests a sync. n1 repeats its
+// request, and raft answers it from memory in the next round. If that answer left at once and n2 crashed before the
+// sync, n2 could restart and vote for n3 in the same term. A write may also have no response that waits for it: a term
+// that is learned from a heartbeat is written without a sync.
+//
+// So a response waits for a sync that was requested after all earlier writes of its group's term, vote and entries were
+// committed. syncState tells the three cases apart:
+//
+//	the group has written since its last request   the response needs a new sync, even of an empty batch
+//	it has not, and that sync is in flight          the response joins that sync
+//	it has not, and that sync is done               the response leaves at once
+//
+// A leader's appends are not responses, and do not wait. Leader n1 sends entry 12 to n2 and n3 before it has written
+// the entry itself. That is safe because raft counts n1's copy only when n1 acknowledges it to itself, after its sync.
+// If n1's disk is slow, n2 and n3 commit the entry without it.
+//
+// # Why applying needs no sync
+//
+//   - A crash never keeps the effects of an entry and loses the entry. raft hands out an entry to apply only in a later
+//     round than the one that appends it. So if entry 12 is appended and applied, and neither batch is synced, a crash
+//     keeps both, or the append alone, or nothing (Group.stepWritten).
+//   - No entry takes effect twice. If entry 12 increments a counter, the new value and the applied index 12 are in the
+//     same batch. A crash keeps both, or the restart applies the entry again to the old value.
+//   - Nobody is answered from a state that is not visible yet. raft, the machine, proposers and readers learn of
+//     applied entries only after the batch is committed, in that order.
+//
+// If the engine fails to write, the worker stops for good. Its groups stay in the round, so none of them acts on a
+// write that has not happened.
 type round struct {
 	worker *worker
 	groups []*Group
@@ -461,25 +481,8 @@ func (r *round) appendBatch() *storage.Batch {
 	return r.appends
 }
 
-// raft's responses to MsgStorageAppend are votes, acknowledgements of appends, and raft's
-// message to itself that a write is durable.
-//
-// In the simple case a response belongs to a write of the same round. The round requests a
-// sync, and the response leaves when that is done.
-//
-// But a response may have no write of its own. A repeated vote request is answered from
-// memory; if its answer left at once, it could overtake the sync of the first vote. And a
-// term that was learned from a heartbeat is written in a round that needs no sync.
-//
-// So the rule is: a response waits for a sync that was requested after all earlier term, vote
-// and entry writes of its group were committed. Each group knows in syncState which one that is:
-//
-//	writes since the last request     the response needs a new sync, perhaps of an empty
-//	                                  batch: it covers everything that was committed before
-//	none, and the sync is in flight   the response joins it
-//	none, and the sync is done        the response leaves at once
-
-// syncState is what a group knows of its writes of term, vote and entries.
+// syncState is what a group knows of its writes of term, vote and entries. It decides which sync the responses of a
+// MsgStorageAppend wait for: votes, acknowledgements of appends, and raft's message to itself that a write is durable.
 type syncState struct {
 	unsynced bool         // some were staged, and no sync was requested since
 	last     *syncRequest // the last sync requested after such writes; nil if there were none

@@ -77,11 +77,10 @@ func (h *Host) SendDatagram(node shard.NodeID, datagram []byte) bool {
 	return h.transport.Send(node, size, encode)
 }
 
-// A leader sends no entries to a member that it spares (Config.Spares). That is as safe as a network that loses them.
-// Heartbeats go on, so the member knows its leader, and keeps its promise. raft does not get the answers to them: after
-// each one it would read entries for the member, or begin a snapshot. The leader sleeps although the member lags.
-
-// spares reports whether a member is to get no entries.
+// spares reports whether a member is to get no entries, for example because the disk of its node is full
+// (Config.Spares). That is as safe as a network that loses them. Heartbeats go on, so the member knows its leader, and
+// keeps its promise. raft does not get the answers to them: after each one it would read entries for the member, or
+// begin a snapshot. The leader sleeps although the member lags.
 func (g *Group) spares(id shard.ReplicaID) bool {
 	return g.host.cfg.Spares(g.shard, g.replicas.nodeOf(id))
 }

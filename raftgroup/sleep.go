@@ -14,13 +14,75 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// sleepState is a replica's way into sleep.
+// sleepState is a replica's way into sleep. A group without work sleeps: its replicas get no ticks, send nothing and
+// allocate nothing. CockroachDB calls such a range quiesced, and TiKV calls such a region hibernated. The transcript
+// testdata/sleep.txt shows groups that fall asleep.
+//
+// # The simple case
+//
+// In plain Raft a leader sends heartbeats for ever, and a follower that misses them for an election timeout campaigns.
+// With a heartbeat every 300 ms, 3,000 idle groups of three replicas send 20,000 heartbeats a second, and as many
+// answers.
+//
+// The leader cannot just stop, because heartbeats have two jobs. They keep the followers from campaigning, and they
+// bring each follower up to date. The nodes take over the first job, and the leader finishes the second one before it
+// sleeps.
+//
+// # A follower sleeps while its promise is in force
+//
+// Each node asks each other node for support, twice a second while it is idle and however many groups it has
+// (support.go). An uninterrupted period of support is an epoch, and has a number. Say that node n2 supports n1 in epoch
+// 7. With each answer to a leader on n1, a follower on n2 promises neither to campaign nor to vote for another replica
+// while epoch 7 lasts (lease.go).
+//
+// Such a follower has no election timeout to count. It falls asleep by itself after idleTicksMin ticks without work,
+// which is half a second. Heartbeats are not work. If n1 dies, n2 ends the epoch and wakes its followers (failover.go).
+//
+// # A leader sleeps when heartbeats have nothing left to say
+//
+// After the same idle time, the leader checks that a majority has promised, that it has applied its whole log, and that
+// each follower has that log. There must be no learner, no joint configuration and no transfer of leadership.
+//
+// That is not enough yet. n2 may have entry 12 and not know that it is committed, because the heartbeat that said so
+// was lost. If n1 slept now, n2 would not apply the entry before the next write. So the leader sends one last round of
+// heartbeats (sendRound, which is unrelated to a worker's round), and sleeps when every member has answered that round.
+// The answer must have a promise in the present epoch. If n2 has restarted since it answered in epoch 7, its replica
+// has forgotten the promise, and would campaign.
+//
+// The leader leaves out a member whose node does not support this one. Otherwise a dead n3 would keep the leaders of
+// all its shards awake. So n1 may commit entry 13 with n2 alone and fall asleep, and has to wake when n3 returns.
+//
+// # What wakes a replica
+//
+//	a proposal, an append or a request for a vote   the replica that gets it, at once
+//	this node's support for n1 ends                 all followers here of leaders on n1, to elect new ones
+//	n3's support for this node returns              all leaders here with a member on n3, which may lack entries
+//
+// A read wakes nobody, unless its roll call fails (read.go).
+//
+// A change of support concerns thousands of groups, and all their elections at once would only time out. So sleepers
+// wakes at most wakesPerTickMax groups with each tick, first those whose leader is on that node. It includes the groups
+// that are awake, because one of them may be falling asleep just then.
+//
+// # Sleep never confirms a read
+//
+// The last heartbeats carry the number of their round as a context, which each follower echoes. That is how the leader
+// tells these answers from those to earlier heartbeats. But raft uses the same field for ReadIndex. It numbers the
+// reads of a term, and takes the context of any answer for the number of the last read that the follower confirms.
+//
+// For example, n2 answers round 3, and the answer is delayed. n2 then votes for n3, which commits a write. A read
+// arrives at n1, and is number 1 of its term. If raft got the late answer now, it would find reads 1 to 3 confirmed by
+// n2, and n1 would serve a stale value.
+//
+// So raft gets the context of an answer only if it has the 8 bytes of raft's own, and that of a round has 9
+// (takeRound). An answer counts only in the term of its heartbeat, and a term has one leader, which does not outlive
+// its process. So it does not matter which contexts the leaders of other releases send.
 type sleepState struct {
 	asleep    atomic.Bool // stored on the group's turn
 	idleSince uint64      // the group's clock at the last work
 	sleptAt   uint64      // the group's clock, which stands still in sleep; 0: it has never slept
 
-	// A leader's last heartbeats: sent when everything was applied (sleep.go).
+	// A leader's last heartbeats: sent when everything was applied.
 	round   []byte // their context; nil if there were none since the last work
 	roundAt uint64 // the group's clock
 	rounds  uint64 // so far
@@ -31,26 +93,6 @@ type sleepState struct {
 	waking bool // among sleepers.waking; used by its tick only
 }
 
-// A group without work sleeps: its replicas get no ticks, send nothing and allocate nothing.
-//
-// A follower falls asleep by itself when its promise is in force: nobody is to be elected, so there is
-// nothing to count. The leader stops its heartbeats when they have nothing left to say. So it needs
-//
-//   - the promises of a majority, and everything applied; no learner, no joint configuration, no transfer;
-//   - an answer of every member to a heartbeat that was sent after all that, under the present epoch of
-//     its node. That a member has the last entry does not mean that it knows that this is committed.
-//
-// A member whose node does not support this one is left out. Otherwise a dead node would keep the
-// leaders of all its shards awake.
-//
-// What wakes a replica:
-//
-//	a proposal, an append, a vote          at once; a read does not
-//	support for the leader's node ends     all replicas here that follow leaders there
-//	support of a node returns              all leaders here with a member there, which may lack entries
-//
-// The last two concern thousands of groups at once, awake or not: one of them may be falling asleep just
-// then. So they are woken at a bounded rate.
 const (
 	// idleTicksMin is the number of ticks without work before a replica sleeps.
 	idleTicksMin = 5
@@ -118,17 +160,6 @@ func (g *Group) isQuiet() bool {
 	})
 	return quiet
 }
-
-// A round is the last heartbeats of a leader before it sleeps. The group sends them itself, with a context that each
-// follower echoes. So it can tell the answers from those to earlier heartbeats.
-//
-// raft uses the same field. A leader with unconfirmed reads puts their count there, and takes the context of any answer
-// for such a count. An answer to a round would confirm reads that have arrived after the follower has answered, and
-// perhaps after it has voted for another leader.
-//
-// Invariant: sleep never confirms a read. raft gets the context of an answer only if it has the length of raft's own,
-// and that of a round never has. An answer counts only in the term of its heartbeat, and a term has one leader, which
-// does not outlive its process. So it does not matter which contexts the leaders of other releases send.
 
 // sendRound begins a round.
 func (g *Group) sendRound() {

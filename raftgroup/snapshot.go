@@ -19,17 +19,69 @@ import (
 	"github.com/kiloraft/kiloraft/storage"
 )
 
-// snapshotDelivery follows one MsgSnap of raft until its receiver has caught up:
+// snapshotDelivery follows one MsgSnap of raft until its receiver has caught up. A snapshot is a copy of a replica's
+// state, for a follower that needs entries which the leader's log no longer has. TiKV and CockroachDB use the same
+// word. The transcript testdata/snapshot.txt shows one.
 //
-//  1. It waits in the transport's queue. It has no view of the engine, so it holds back neither
-//     the log nor anything that the engine would delete, and may wait for any time.
-//  2. Its turn comes. It opens a view, and the transport sends what is in that: index, term,
-//     configuration and data. From here on the log is kept behind the view's index, unless the
-//     transfer stalls. A bound on its whole time would make a large shard need one snapshot after the other.
-//  3. The receiver has it, or it has failed. raft is told in either case, because a follower in
-//     StateSnapshot never times out.
-//  4. The log is still kept for the receiver, which needs what follows the snapshot, until it has
-//     caught up or makes no progress for a bounded time.
+// # The simple case
+//
+// Node n3 returns with a log that ends at entry 100. The leader on n1 has applied entry 900, and its log begins at 501.
+// So raft asks for a snapshot at 900, and wraps it in a MsgSnap. n3 replaces its state with the snapshot, acknowledges
+// 900, and gets entries from 901 on.
+//
+// But a shard may have gigabytes, so its data cannot be part of a message. And when a node returns, thousands of groups
+// may ask for a snapshot at once.
+//
+// # Sending
+//
+//  1. raft gets only an index, a term and a configuration (announce). Its MsgSnap waits in the transport's queue. It
+//     has no view of the engine yet, so it holds back neither the log nor anything that the engine would delete, and
+//     may wait for any time.
+//  2. When the transport is ready, the delivery opens a view (open). The leader may have applied entry 950 by then.
+//     Index, term, configuration and data are all read from that one view, so n3 gets a consistent snapshot at 950. The
+//     data follows the message in chunks, on a stream of its own.
+//  3. The receiver has it, or the transfer has failed. raft is told in either case, because it sends no entries to a
+//     follower in StateSnapshot, and that state never times out. A success is reported only when n3 has acknowledged
+//     950 to raft, or after an election timeout. Otherwise raft would go on from 900, find the log truncated, and ask
+//     for another snapshot (outgoingSnapshots.tick).
+//  4. n3 catches up from the log.
+//
+// From step 2 on the log is kept after entry 950. If the transfer takes a minute and the log were truncated up to entry
+// 2,000 meanwhile, n3 would need the next snapshot as soon as it has this one. A limit on the whole time would do the
+// same to every large shard. So the log is kept while the transfer, and then the receiver, makes progress (keptAfter).
+// It may grow to 256 MiB plus twice the bytes sent, as far as the disk allows (logBytesMax).
+//
+// # Receiving
+//
+// The receiver decides from the header whether it wants the data at all (Host.ReceiveSnapshot, snapshot_limits.go). It
+// collects the chunks outside the group's turn, beside the replica's old state, and offers the MsgSnap to raft only
+// when all of them are there and match the header. So a transfer that breaks changes nothing.
+//
+// An installation replaces all keys of the snapshot's span, so no other replica on the node may own any of them. For
+// example, shard s5 has split off s6 with the keys [m,z), and n3's replica of s5 still covers [a,z). A snapshot of s6
+// is refused until that replica has applied the split, or is gone. The span is reserved from before raft may accept the
+// snapshot until it is installed or discarded (Config.ReserveSpan).
+//
+// # Installing
+//
+// A snapshot that raft has accepted is installed before anything else of the same MsgStorageAppend (stageInstall). The
+// acknowledgement leaves only when the installation is durable.
+//
+// A small snapshot, below 256 KiB, is committed at once, as a batch of its own that has the term and the vote too. The
+// round's sync covers it. An ingest would cost several syncs and a version edit, and a cluster of a thousand small
+// shards would pay for two thousand of them while it forms.
+//
+// A large snapshot is ingested: its files become tables of the engine. That takes long, and is not in the order of the
+// WAL. If a snapshot from term 8 were ingested while the replica's new term was not synced yet, a crash could leave a
+// replica in term 7 with a state from term 8. So term and vote are made durable first, and the group is parked, while
+// its worker runs the other groups:
+//
+//	turn              stage term and vote; park the group
+//	the sync is done  submit the ingest to a queue of its own
+//	the ingest ends   put the result into the mailbox, and the group into the run queue
+//	next turn         take over the installed state; send the responses
+//
+// Nothing later of the group is stepped or appended in between.
 type snapshotDelivery struct {
 	g       *Group
 	replica shard.ReplicaID // the receiver
@@ -540,23 +592,6 @@ func (s *incomingSnapshot) close(r *receivedSnapshot) {
 	}
 	s.release(r.large)
 }
-
-// A snapshot that raft has accepted is installed before anything else of the same
-// MsgStorageAppend.
-//
-// A small one, below 256 KiB, is committed at once, as a batch of its own that has term and vote
-// too. The round's sync, which the responses wait for, covers it. An ingest would cost several
-// syncs and a version edit, and a cluster of a thousand small shards would pay for two thousand
-// of them while it forms.
-//
-// A large one is ingested, and an ingest is not in the order of the WAL. So the group is parked:
-//
-//	turn          stage term and vote; park
-//	sync is done  submit the ingest to its own queue
-//	ingest ends   put the result into the mailbox, and the group into the run queue
-//	next turn     take over the installed state; send the responses
-//
-// Nothing later of the group is stepped or appended in between.
 
 // ingestedSnapshot is the end of a large installation.
 type ingestedSnapshot struct {

@@ -11,8 +11,21 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// reserve takes one of the host's places for snapshots, and the group's. It fails with
-// shard.ErrBusy if there is none.
+// reserve takes one of the host's places for snapshots, and the group's. It fails with shard.ErrBusy if there is none.
+// It is the first of three limits on what snapshots may cost.
+//
+// When a node returns, all others send snapshots to it at once. So a group receives one at a time, and a host 32, of
+// which two may be large. The header of a further large one is refused, and the transport offers it again later.
+//
+// A large snapshot is written beside the replica that it replaces. One of 10 GiB, on a disk with 6 GiB of room, would
+// fill the disk, be discarded, and be sent again. So its header is refused too (snapshotSpace):
+//
+//   - while the size that the sender announces exceeds the disk's room. Placement splits the shard meanwhile.
+//   - for a pause that doubles from 10 s to 10 minutes, after the disk has failed to store one. The sender may not know
+//     the size, or underestimate it. The pause ends early if the disk gets clearly more room, or the shard clearly
+//     smaller.
+//
+// On the sender, a large snapshot to a learner may rest between its chunks, to yield to clients (yieldingChunks).
 func (s *incomingSnapshot) reserve(large bool) error {
 	h := s.g.host
 	if large && int64(h.env.Now()) < h.diskFullUntil.Load() {
@@ -45,13 +58,6 @@ func (s *incomingSnapshot) release(large bool) {
 		s.g.host.largeSnapshotsIn.Add(-1)
 	}
 }
-
-// A large snapshot is written beside the replica that it replaces. One that does not fit would fill the disk, be
-// discarded, and be sent again. So its header is refused, and the transport offers it again later:
-//
-//   - while the size that the sender announces exceeds the disk's room. Placement splits the shard meanwhile.
-//   - for a pause that doubles, after the disk has failed to store one. The sender may not know the size, or
-//     underestimate it. The pause ends early if the disk gets clearly more room, or the shard clearly smaller.
 
 // snapshotSpace decides whether a group's large snapshots may fit. It is safe for concurrent use.
 type snapshotSpace struct {

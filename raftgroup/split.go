@@ -7,32 +7,51 @@ import (
 	"github.com/kiloraft/kiloraft/storage"
 )
 
-// A split creates a child of the shard. Each node creates its replica of the child by itself
-// when it applies the split: one batch contains the parent's new descriptor and the child's first
-// state. The child's data is there already.
+// splitChild is this node's replica of the shard that a split creates, from the apply of the split until its group has
+// its state. CockroachDB calls the child the right-hand side, and the work that is done here the split trigger. The
+// transcript testdata/split.txt shows a split.
 //
-// In the simple case nothing of the child is on the node. There are three other cases:
+// # The simple case
 //
-//   - The child's replica is there, without a state. Nodes that applied the split earlier have
-//     elected a leader of the child, and its messages have created the replica. It may have
-//     voted, so its term and vote must stay. Only the state is written, and the replica loads it
-//     at the start of its own next turn.
-//   - The child's replica was there and must not come back: there is a replica tombstone, or a
-//     replica with a higher ID. The child shard has removed this node's replica since. So the
-//     data is deleted, and the later replica gets a snapshot.
-//   - The parent's replica here is not a member any more, as its log says before the split. So the
-//     data is deleted.
+// Shard s5 has the keys [a,z), and splits at m. It keeps [a,m), and its child s6 gets [m,z), with replicas on the same
+// nodes. The split is an entry in the log of s5, so all replicas split after the same writes.
 //
-// What is found must not change until the batch is committed, but the child's group may belong
-// to another worker, which is not stopped for this. So the child's ID is reserved within the
-// round: meanwhile no group of the child is created by a message, and none is erased.
+// Each node creates its replica of s6 by itself when it applies that entry. One batch has the narrower descriptor of s5
+// and the first state of s6 (stageChild). No data moves and no snapshot is sent, because all shards share one engine,
+// and the keys [m,z) are there already. When the batch is committed, the node starts the group (createChildren). The
+// replica on the node of s5's leader campaigns at once.
 //
-// Invariant: of the shards that overlap, at most one has a state in a store, not counting absorbed ones. While the parent
-// covers the span no snapshot of the child is accepted (Config.ReserveSpan), so a replica of the
-// child has no state before the split is applied.
-
-// splitChild is this node's replica of a child, from the apply of the split until its group has
-// its state.
+// # A node that lags
+//
+// The nodes apply the split at different times. Say that n1 and n2 have applied it, and n3 has not. s6 is a group of
+// its own by then, whose messages reach n3. The first one creates an uninitialized replica there, which has no state:
+// no descriptor, log or data. It can vote, though.
+//
+// That replica must not get its state from a snapshot. s5 still covers [m,z) on n3, and would apply older writes on top
+// of the newer data.
+//
+// Invariant: of the shards that overlap, at most one has a state in a store, not counting absorbed ones (merge.go). So
+// n3 accepts no snapshot of s6 while its s5 covers the span (Config.ReserveSpan), and its replica of s6 has no state
+// before the split is applied. To spare the leader the attempt, the replica leaves appends unanswered for up to four
+// election timeouts (awaitsSplit).
+//
+// When n3 applies the split at last, it may find one of three things that differ from the simple case:
+//
+//   - The uninitialized replica is there. It may have voted for n1, and if the split reset its term and vote, it could
+//     vote for n2 in the same term. So the split writes only the state, and the replica loads that at the start of its
+//     own next turn (loadSplitState).
+//   - s6 has removed its replica on n3 meanwhile. The evidence is a replica tombstone (removal.go), or a replica of s6
+//     with a higher ID, if s6 has come back to n3. The removed replica must not return without the memory of its votes.
+//     So n3 deletes the keys [m,z), and the later replica gets a snapshot.
+//   - s5 has removed its replica on n3 before the split, in an earlier entry of its log. s6 never had a replica on n3
+//     then, so n3 deletes the keys [m,z).
+//
+// # The race with the child's own group
+//
+// What the split finds must not change until its batch is committed. For example, it finds no replica of s6, and then a
+// request for a vote arrives and creates one, which would not know of the state in the batch. The transport and the
+// child's worker run concurrently, and are not stopped for a split. So the child's ID is reserved from stageChild to
+// createChildren, within one round. Meanwhile no message creates a group of s6, and none is erased.
 type splitChild struct {
 	id      shard.ID
 	replica shard.ReplicaID

@@ -10,21 +10,46 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// With thousands of busy groups each one has only a few entries in a second. Its ticks and heartbeats then cost more
-// turns than its entries do. So on a crowded host, which has more than Config.CrowdedGroups groups awake, a steady
-// replica does less. A leader is steady while a majority supports it, and a follower while its promise is in force:
-// nobody is to be elected, so nothing depends on a single tick.
+// steadiness lets a replica that is awake do without most ticks and heartbeats.
 //
-//   - It gets a tick only at a deadline, and counts the others by itself (steady.go).
+// # The simple case
+//
+// A replica that is awake gets a tick every 100 ms, and a leader sends heartbeats with every third one. Sleep ends that
+// for idle groups (sleep.go). But 3,000 groups that each append three entries a second never sleep, and their 30,000
+// ticks a second cost more turns than their entries do.
+//
+// So on a crowded host, which has more than Config.CrowdedGroups groups awake, a steady replica does less. A leader is
+// steady while a majority supports it, and a follower while its promise is in force. Nobody is to be elected then, so
+// nothing depends on a single tick.
+//
+//   - It gets a tick only at a deadline, and counts the others by itself.
 //   - A leader leaves out heartbeats while its members acknowledge new entries. Appends and their answers carry all
 //     that a heartbeat does. The last commit of a burst leaves with the heartbeats before sleep, two intervals later.
-//   - A leader takes no turn for an acknowledgement that cannot commit an entry. That one waits in the mailbox.
+//   - A leader takes no turn for an acknowledgement that cannot commit an entry. With three voters, the first one of
+//     entry 12 waits in the mailbox, and the second one gives the group a turn.
 //   - A follower applies its committed entries with its tick or a heartbeat, and not after applyDelay. It falls asleep
 //     with its leader.
 //
-// Invariant: raft gets none of the ticks that a steady follower has counted by itself. So no election begins early.
-// None begins late, because whatever ends a promise or a term ends the steadiness. A leader that loses its support
-// notices that with its next tick.
+// # Counting time without ticks
+//
+// A steady replica advances its clock from the host's whenever it has a turn, and leaves a deadline for its next tick.
+// In intervals of heartbeats, which are 300 ms:
+//
+//	a leader that has all acknowledgements   two after its last entry, to announce the commit and fall asleep
+//	any other leader                         one after its last tick, to repeat what was lost
+//	a follower                               one to four after its last tick (applyInterval), to apply entries
+//
+// A leader also does the work of a tick on any turn that is an interval after the last such work. So a busy leader
+// takes no turn for ticks, and still checks its lease and its followers.
+//
+// Invariants:
+//
+//   - The clock is advanced before a turn reads it. So timeouts last as long as with every tick.
+//   - The clock stops at the deadline until the replica has had a turn. If the deadline is 3 ticks away and the worker
+//     stalls for 50, the clock advances by 3. So the leader does not take its own stall for the silence of its members.
+//   - raft gets none of the ticks that a steady follower has counted by itself. So no election begins early. None
+//     begins late, because whatever ends a promise or a term ends the steadiness. A leader that loses its support
+//     notices that with its next tick.
 //
 // Safety does not depend on any of this: leases are measured by the node's clock, and not in ticks.
 type steadiness struct {
@@ -116,19 +141,7 @@ func (g *Group) stepSteadyTick() {
 	}
 }
 
-// A steady replica (steady.go) needs no ticks to count time: it advances its clock from the host's when it has a turn.
-// It leaves a deadline, and the host gives it a tick only then. In intervals of heartbeats:
-//
-//	a leader that has all acknowledgements   two after its last entry, to announce the commit and fall asleep
-//	any other leader                         one after its last tick, to repeat what was lost
-//	a follower                               one to four after its last tick (applyInterval), to apply entries
-//
-// A leader also does the work of a tick on any turn that is an interval after the last such work. So a busy leader
-// takes no turn for ticks, and still checks its lease and its followers.
-//
-// Invariants:
-//   - The clock is advanced before a turn reads it. So timeouts last as long as with every tick.
-//   - The clock stops at the deadline until the replica has had a turn. So a stalled worker finds no member silent.
+// steadyClock is the deadlines of a steady replica, and the ticks that it has counted by itself.
 type steadyClock struct {
 	// The host reads these fields. They are stored on the group's turn.
 	due       atomic.Uint64 // a tick of the host

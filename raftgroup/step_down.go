@@ -12,8 +12,52 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// stepDownIfUnsupported is called with every tick of a leader. It waits for longer than the time between two requests
-// for support. raft's own check of the quorum takes up to two election timeouts, and is content with late answers.
+// stepDownIfUnsupported is called with every tick of a leader. It makes a leader give up that lives and cannot serve,
+// which failover.go would never replace. raft's rule for this is CheckQuorum.
+//
+// # The simple case
+//
+// With CheckQuorum, a leader steps down if no quorum has answered it for an election timeout. That takes up to two
+// timeouts, and is content with answers that all come too late. So a leader looks at the support of its node instead.
+// Say that node n1 can send and hears nothing. Clients do not reach its leaders, but n2 and n3 get its requests and
+// keep supporting it, so nobody campaigns. n1 finds that the support of a majority has run out. It waits 0.8 s, which
+// is longer than the time between two requests, and its leaders step down. A long election timeout delays that
+// (nodeSupport.hasRunOut).
+//
+// That frees no follower, because n1's requests keep their promises in force, and n1's replicas may be unable to win an
+// election. So a replica that has led and knows no leader releases all members from their promises. A release may be
+// lost, so it is repeated with every election timeout (Group.releaseIfLeaderless).
+//
+// # A full link
+//
+// CheckQuorum also fires when it should not. Heartbeats wait in the same queue as the entries of all groups. If 32 MiB
+// wait for a link of 20 Mbit/s, a heartbeat takes 13 s, and raft would make the leader step down. That helps nobody:
+// the votes take the same link. Support overtakes the queue, and shows that the followers are there.
+//
+// So a supported leader withholds the tick at which raft's check would fail (Group.tickOrAwaitQuorum). It keeps sending
+// heartbeats, because the earlier ones may be lost. The check runs when a quorum has answered, when the support ends,
+// or after unansweredTimeoutsMax.
+//
+// # Resigning
+//
+// A node that loses a third of its packets is heard just often enough to keep its leaders, and too seldom to serve
+// their shards. Placement cannot move them: its orders and the transfers take the same links. But a node can give up
+// its leaders without a message. If it finds itself at fault, it resigns: for 6 s it asks for no support, its leaders
+// step down at once, and its replicas do not stand for election. The others replace its leaders as if it were dead. The
+// pause before it may resign again doubles, from 10 s to 320 s (nodeSupport.resigns).
+//
+// It is at fault if the answers of most other nodes, and of two at least, come late again and again. For example, n2
+// and n3 have each answered 4 of n1's last 20 requests late, on at least two separate occasions. One bad link does not
+// count, nor does one silence, however long. Requests for support leave before all other messages, so full queues do
+// not count either.
+//
+// A fault of the whole network, or an overload of all nodes, looks the same to each of them, and all would resign. So
+// every answer says whether its sender is disturbed: most of its own peers were late within those 20 requests, or it
+// has stalled itself. One late answer of each is enough for that, so n2 says so before n1 has counted four.
+//
+// Invariant: a node resigns only if most others have said, since its trouble began, that they are not disturbed.
+//
+// Safety does not depend on anything here. A node may always lose its support, and no read relies on raft's check.
 func (g *Group) stepDownIfUnsupported() {
 	var voters quorum
 	for _, r := range g.replicas.all {
@@ -166,16 +210,6 @@ func (g *Group) tickLeader() {
 	g.tickOrAwaitQuorum()
 }
 
-// Heartbeats wait in the same queue as the entries of all groups. On a full link that can take longer than an election
-// timeout, and raft would make the leader step down because no quorum has answered. That helps nobody: the votes take
-// the same link. Support overtakes the queue, and shows that the followers are there.
-//
-// So a supported leader withholds the tick at which raft's check of the quorum would fail. It keeps sending heartbeats,
-// because the earlier ones may be lost. The check runs when a quorum has answered, when the support ends, or after
-// unansweredTimeoutsMax.
-//
-// Safety does not depend on any of this: no read relies on raft's check.
-
 // unansweredTimeoutsMax is the number of election timeouts for which a leader postpones the check. By default that is
 // 30 s, in which two followers receive inflightBytesMax each over 20 Mbit/s.
 const unansweredTimeoutsMax = 20
@@ -233,24 +267,6 @@ func (g *Group) OutageEndedAt() time.Duration {
 	slices.Sort(returned)
 	return returned[len(returned)/2]
 }
-
-// A node that loses a third of its packets is heard just often enough to keep its leaders, and too seldom to serve their
-// shards. Placement cannot move them: its orders and the transfers take the same links. But a node can give up its
-// leaders without a message. One that finds itself at fault resigns: for a while it asks for no support, and its
-// replicas do not stand for election. The others then replace its leaders as those of a dead node.
-//
-// It is at fault if answers of most other nodes, and of two at least, come late again and again. One bad link does not count,
-// nor does one silence, however long. Requests for support leave before all other messages, so full queues do not count either.
-//
-// A fault of the whole network, or an overload of all nodes, looks the same to each of them. So every answer says
-// whether its sender is disturbed: most of its own peers were late within the window, or it has stalled itself. That
-// takes less than resigning does.
-//
-// Invariant: a node resigns only if most others have said, since its trouble began, that they are not disturbed.
-//
-// The pause before the next time doubles.
-//
-// Safety does not depend on any of this: a node may always lose its support.
 
 // These count requests for support.
 const (

@@ -10,39 +10,62 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// Nodes support each other, so that idle groups need no heartbeats.
+// nodeSupport is the support that this node grants to others, and that they grant to it. It replaces the heartbeats of
+// all groups. CockroachDB calls it store liveness.
 //
-// In the simple case each leader sends heartbeats to its followers. They say "I live", and each
-// answer says "I vote for nobody else meanwhile". Thousands of idle groups would send the same two
-// sentences all the time. So the nodes say them once for all groups:
+// # The simple case
 //
-//	node A: "support me, for at least 312 ms"   ->   node B
-//	node B: "until further notice, in epoch 7"
+// A leader's heartbeat says "I am alive", and the answer says "I vote for nobody else meanwhile". Thousands of idle
+// groups would repeat the same two sentences all the time. So the nodes say them once for all groups:
 //
-// A replica on B that follows a leader on A promises to vote for nobody else while epoch 7 lasts
-// (lease.go). A leader on A with such promises of a majority may let its group sleep (sleep.go). Before it answers a
-// read, A asks whether the epochs still last (package rollcall), or relies on its lease (lease.go).
+//	n1: "support me, for at least 312 ms"      ->
+//	                                           <-   n2: "until further notice, in epoch 7"
 //
-// The epoch certainly lasts for the time that A has named, which is the lease (support.go). Only that counts
-// for reads that trust the clock. Normally it lasts for the whole duration of 2 s, or for a longer election timeout (failover.go).
-// It ends between the two if B finds that A is gone (failover.go).
+// An epoch is an uninterrupted period of support. Each request extends it, and once it has ended it never comes back. A
+// replica on n2 that follows a leader on n1 promises to vote for nobody else while epoch 7 lasts (lease.go). A leader
+// on n1 with such promises of a majority may let its group sleep (sleep.go). Before it answers a read, n1 asks whether
+// the epochs still last (read.go), or relies on its lease.
 //
-// What could break, and the rule that prevents it. Only leases need the rules that mention time:
+// # Duration and lease
 //
-//   - The answer comes late, and A counts on support that has ended. A counts from when it sent the
-//     question, and only supportMargin of the lease: clocks may run 8 % fast or slow. They go on while
-//     the machine is suspended (env.Env.Now).
-//   - An epoch ends on B, a replica there votes, and a late question extends the epoch. Finding that
-//     an epoch has ended and extending it happen under one lock. What has ended gets a new number.
-//   - B restarts and has forgotten its promises. It neither votes nor campaigns for the longest
-//     duration that it has ever granted. That duration is on disk before the first grant, and no lease
+// The epoch normally lasts for the duration of support, 2 s after the last request, so that a busy machine keeps its
+// leaders. A longer election timeout extends that. But the epoch is guaranteed only for the time that n1 has named,
+// which is the lease, and no read relies on more. Between the two, n2 ends the epoch if it finds that n1 is gone
+// (failover.go).
+//
+// So the shorter the lease, the sooner a dead node is replaced. It only has to last until the next answer arrives:
+//
+//	state of this node                          requests   lease
+//	active, among at most 13 nodes              125 ms     312 ms
+//	active, among at most 38 nodes              250 ms     469 ms
+//	idle, or among more nodes                   500 ms     781 ms
+//	its requests or workers are 125 ms late     500 ms     0.9 s to 2 s
+//
+// A lease covers delayFactor times the longest recent delay. An overloaded node thus sends no additional requests, and
+// keeps its leaders for the whole duration. Safety does not depend on any of these numbers: a leader whose lease has
+// expired confirms reads by asking its peers.
+//
+// # The rules
+//
+// Only leases need the rules that mention time.
+//
+//   - n1 counts its lease from when it sent the request, because the answer may come late. And it counts on only
+//     supportMargin of it, because clocks may run 8 % fast or slow. If n1 asks for 312 ms at time 0 and the request
+//     arrives at 20 ms, n2 keeps the epoch until 332 ms, and n1 relies on it until 250 ms. The clocks go on while a
+//     machine is suspended (env.Env.Now).
+//   - What has ended gets a new number. If epoch 7 has ended, a replica on n2 may have voted, so a late request of n1
+//     begins epoch 8, in which nothing is promised yet. Finding that an epoch has ended and extending it happen under
+//     one lock.
+//   - If n2 restarts, it has forgotten its promises, and n1 may still rely on them. So n2 neither votes nor campaigns
+//     for the longest duration that it has ever granted. That duration is on disk before the first grant, and no lease
 //     is longer.
-//   - B restarts and uses an epoch again. Epochs contain the incarnation of the node that grants.
-//   - A restarts, and is taken for the leader that it was. Each incarnation gets an epoch of its own.
-//     A message counts with the epoch that was in force when it arrived, however long it waits.
-//   - A's process runs, and its groups do not. A asks only while each worker gets through its rounds.
-
-// nodeSupport is what this node grants to others, and what they grant to it.
+//   - n2 does not use a number again after a restart. Each start of a node is a new incarnation, and an epoch's number
+//     contains the incarnation of the node that grants it.
+//   - If n1 restarts, its replicas lead no more, and its requests must not keep the promises to them in force. So each
+//     incarnation of n1 gets an epoch of its own. A message counts with the epoch that was in force when it arrived,
+//     however long it waits in a mailbox.
+//   - If n1's process runs and its groups do not, it must lose its leaders. So n1 asks only while each worker gets
+//     through its rounds.
 type nodeSupport struct {
 	h        *Host
 	duration time.Duration
@@ -422,22 +445,6 @@ type renewal struct {
 	delay        peakDelay     // of this node's timer and workers
 }
 
-// Support lasts two seconds, so that a busy machine keeps its leaders. A lease needs much less: it only has to last
-// until the next answer arrives. Each request for support therefore names such a lease, and no read relies on more.
-// When the lease has expired, the other node may end its support (failover.go).
-//
-// The shorter the lease, the sooner a dead node is replaced. With the default duration:
-//
-//	state of this node                          requests   lease
-//	active, among at most 13 nodes              125 ms     312 ms
-//	active, among at most 38 nodes              250 ms     469 ms
-//	idle, or among more nodes                   500 ms     781 ms
-//	its requests or workers are 125 ms late     500 ms     0.9 s to 2 s
-//
-// A lease covers delayFactor times the longest recent delay. An overloaded node thus sends no additional requests,
-// and keeps its leaders for the whole duration of the support.
-//
-// Safety does not depend on any of these numbers. A leader whose lease has expired confirms reads by asking its peers.
 const (
 	// renewalsMax is the number of requests that an active node sends for each request of an idle one.
 	renewalsMax = 4
