@@ -276,6 +276,22 @@ func appendNumbers(b []byte, flag byte, values ...uint64) []byte {
 	return codec.AppendUvarints(append(b, flag), values...)
 }
 
+// WalkFrame calls each for every message of raft in a frame, in their order, and skips the other messages. It lets a
+// Transport inspect what it carries. Errors wrap shard.ErrMalformed.
+func WalkFrame(frame []byte, each func(id shard.ID, m *raftpb.Message)) error {
+	for len(frame) > 0 {
+		e, rest, err := nextMessage(frame)
+		if err != nil {
+			return err
+		}
+		if e.isRaft() {
+			each(e.shard, e.msg)
+		}
+		frame = rest
+	}
+	return nil
+}
+
 // nextMessage decodes the first message of a frame, and returns the rest of the frame. Only a
 // datagram shares memory with the frame. Errors wrap shard.ErrMalformed.
 func nextMessage(frame []byte) (e envelope, rest []byte, err error) {

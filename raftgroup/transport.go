@@ -5,7 +5,7 @@ import (
 )
 
 // Transport carries messages between the hosts of nodes. Package raftgroup/transport has one over
-// TCP and one in memory. Its methods are safe for concurrent use and never block.
+// TCP, and package transporttest one in memory. Its methods are safe for concurrent use and never block.
 type Transport interface {
 	// Send queues one message for a node. It calls encode, which appends at most size bytes to the
 	// node's next frame, before it returns. False means that the message was dropped: the queue is

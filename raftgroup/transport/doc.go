@@ -1,5 +1,5 @@
 // Package transport carries raft messages and snapshots between nodes. It implements
-// raftgroup.Transport over TCP (NewTCP), and in memory for tests and the simulation (NewNetwork).
+// raftgroup.Transport over TCP. Package transporttest has one in memory, for tests and the simulation.
 //
 // # Use
 //

@@ -1,7 +1,7 @@
 package sim
 
 import (
-	"github.com/kiloraft/kiloraft/raftgroup"
+	"github.com/kiloraft/kiloraft/raftgroup/raftgrouptest"
 	"github.com/kiloraft/kiloraft/raftgroup/transport/transporttest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -54,14 +54,14 @@ func (t *checkedTransport) checked(encode func(frame []byte) []byte) func(frame 
 		}
 		before := len(frame)
 		frame = encode(frame)
-		if err := raftgroup.Acknowledgements(frame[before:], t.node.cluster.checker.recordPromise); err != nil {
+		if err := raftgrouptest.Acknowledgements(frame[before:], t.node.cluster.checker.recordPromise); err != nil {
 			t.node.fail("a message that does not decode", err)
 		}
 		return frame
 	}
 }
 
-func (ck *Checker) recordPromise(p raftgroup.Acknowledgement) {
+func (ck *Checker) recordPromise(p raftgrouptest.Acknowledgement) {
 	m := replicaKey{p.Shard, p.Replica}
 	if on, gone := ck.removed[m]; gone {
 		ck.Fail("replica %d of shard %d was removed from %s and votes or acknowledges in term %d", p.Replica, p.Shard, on, p.Term)

@@ -1,5 +1,4 @@
-// Package transporttest names the parts of package transport that implement raftgroup.Transport in memory, for
-// tests and the simulation.
+// Package transporttest implements raftgroup.Transport in memory, for tests and the simulation.
 //
 //	network := transporttest.NewNetwork(e, transporttest.NetworkConfig{Hook: dropOrDelay})
 //	t, err := network.Join(node, incarnation)

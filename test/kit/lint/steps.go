@@ -108,7 +108,7 @@ func StaleAdapters(m *Module) []Finding {
 }
 
 // stepRoots are the packages from which the simulation assembles a cluster.
-var stepRoots = []string{"node", "node/offline", "raftgroup/transport"}
+var stepRoots = []string{"node", "node/offline", "raftgroup/transport/transporttest"}
 
 // eachStepFile visits the production files of stepRoots, and of all packages that these import other than through Adapters.
 func (m *Module) eachStepFile(visit func(*Package, *File)) {

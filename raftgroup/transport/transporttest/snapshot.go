@@ -1,4 +1,4 @@
-package transport
+package transporttest
 
 import (
 	"errors"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/raftgroup"
+	"github.com/kiloraft/kiloraft/raftgroup/transport"
 	"github.com/kiloraft/kiloraft/raftgroup/transport/internal/pace"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -120,8 +121,8 @@ func (tr *transfer) begin() {
 	}
 	n.mu.Unlock()
 	tr.snapshot = s
-	if len(s.Header) > SnapshotChunkBytesMax {
-		tr.fail(fmt.Errorf("a snapshot's header has %d bytes, the limit is %d", len(s.Header), SnapshotChunkBytesMax))
+	if len(s.Header) > transport.SnapshotChunkBytesMax {
+		tr.fail(fmt.Errorf("a snapshot's header has %d bytes, the limit is %d", len(s.Header), transport.SnapshotChunkBytesMax))
 		return
 	}
 	prefix := []byte{0, 0} // as long as over TCP; the second byte says that the snapshot is large
@@ -269,8 +270,8 @@ func (tr *transfer) finish(err error) {
 // the rates demand. A step of the sender.
 func (tr *transfer) send(kind frameKind, part []byte) {
 	n := tr.from.network
-	if kind == transferChunk && len(part) > SnapshotChunkBytesMax {
-		tr.fail(fmt.Errorf("a part of a snapshot has %d bytes, the limit is %d", len(part), SnapshotChunkBytesMax))
+	if kind == transferChunk && len(part) > transport.SnapshotChunkBytesMax {
+		tr.fail(fmt.Errorf("a part of a snapshot has %d bytes, the limit is %d", len(part), transport.SnapshotChunkBytesMax))
 		return
 	}
 	f := n.outcome(Delivery{From: tr.from.node, To: tr.to.node, Bytes: len(part), Snapshot: true})

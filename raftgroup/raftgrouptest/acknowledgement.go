@@ -1,8 +1,9 @@
-package raftgroup
+package raftgrouptest
 
 import (
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -19,24 +20,18 @@ type Acknowledgement struct {
 // Acknowledgements calls each for every acknowledgement in a frame that hosts have encoded, in
 // their order. A simulation compares them with what nodes have on their disks after a crash.
 func Acknowledgements(frame []byte, each func(Acknowledgement)) error {
-	for len(frame) > 0 {
-		e, rest, err := nextMessage(frame)
-		if err != nil {
-			return err
+	return raftgroup.WalkFrame(frame, func(id shard.ID, m *raftpb.Message) {
+		if m.GetReject() {
+			return
 		}
-		frame = rest
-		if !e.isRaft() || e.msg.GetReject() {
-			continue
-		}
-		a := Acknowledgement{Shard: e.shard, Replica: e.from, Term: e.msg.GetTerm()}
-		switch e.msg.GetType() {
+		a := Acknowledgement{Shard: id, Replica: shard.ReplicaID(m.GetFrom()), Term: m.GetTerm()}
+		switch m.GetType() {
 		case raftpb.MsgVoteResp:
-			a.Vote = e.to
+			a.Vote = shard.ReplicaID(m.GetTo())
 			each(a)
 		case raftpb.MsgAppResp:
-			a.Index = e.msg.GetIndex()
+			a.Index = m.GetIndex()
 			each(a)
 		}
-	}
-	return nil
+	})
 }
