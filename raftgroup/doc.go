@@ -33,9 +33,9 @@
 //	subject      file          explained at           transcript      what it solves
 //	a round      round.go      round                  round.txt       many groups share one batch and one sync
 //	sleep        sleep.go      sleepState             sleep.txt       idle groups get no ticks and send nothing
-//	a roll call  read.go       reads                  roll_call.txt   one message confirms all leaders of a node
+//	a roll call  read.go       reads                  roll_call.txt   one round trip confirms all leaders of a node
 //	a failover   failover.go   suspicion              failover.txt    nodes detect a failure once for all groups
-//	a split      split.go      splitChild             split.txt       a group is born without moving data
+//	a split      split.go      splitChild             split.txt       a group is created without moving data
 //	a merge      merge.go      Host.releaseAbsorbed   merge.txt       a group ends, and leaves its data to another
 //	a snapshot   snapshot.go   snapshotDelivery       snapshot.txt    a follower catches up without the log
 //

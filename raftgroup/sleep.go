@@ -55,8 +55,8 @@ import (
 // # What wakes a replica
 //
 //	a proposal, an append or a request for a vote   the replica that gets it, at once
-//	this node's support for n1 ends                 all followers here of leaders on n1, to elect new ones
-//	n3's support for this node returns              all leaders here with a member on n3, which may lack entries
+//	this node's support for n1 ends                 all groups here with a replica on n1, which may need a new leader
+//	n3's support for this node returns              all groups here with a replica on n3, which may lack entries
 //
 // A read wakes nobody, unless its roll call fails (read.go).
 //
@@ -161,7 +161,7 @@ func (g *Group) isQuiet() bool {
 	return quiet
 }
 
-// sendRound begins a round.
+// sendRound sends the last heartbeats before sleep.
 func (g *Group) sendRound() {
 	s := &g.sleep
 	s.rounds++
