@@ -8,6 +8,7 @@
 //	input            parses what people type and save
 //	keystream        encrypts the bytes of a file at any offset
 //	loglevel         the override of a node's log level
+//	loglimit         bounds how often a line is written to a log
 //	require          checks that a constructor has got its dependencies
 //	spool            sorts more data than fits in memory
 //	words            formats numbers for people

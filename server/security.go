@@ -35,7 +35,7 @@ type security struct {
 // openSecurity loads the node's certificates. They must be valid for the advertised address.
 // certsDir "": plaintext.
 func openSecurity(certsDir, advertise string, auditLog *audit.Log, log *slog.Logger) (*security, error) {
-	s := &security{authenticator: authn.New(auditLog), refusals: &certs.Refusals{Log: log}, log: log}
+	s := &security{authenticator: authn.New(auditLog), refusals: certs.NewRefusals(log), log: log}
 	if certsDir == "" {
 		return s, nil
 	}

@@ -10,6 +10,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/credentials"
@@ -433,17 +434,19 @@ func TestHandshakesAreBounded(t *testing.T) {
 
 // Refusals are logged at a bounded rate.
 func TestRefusalsAreBounded(t *testing.T) {
-	log := new(testLog)
-	r := &Refusals{Log: log.logger()}
-	for range 3 * refusalsLogged {
+	synctest.Test(t, func(t *testing.T) {
+		log := new(testLog)
+		r := NewRefusals(log.logger())
+		for range 3 * refusalsLogged {
+			r.Record(&net.TCPAddr{}, "odd")
+		}
+		if got := log.count("reason=odd"); got != refusalsLogged {
+			t.Errorf("logged %d times, want %d", got, refusalsLogged)
+		}
+		time.Sleep(refusalsEvery)
 		r.Record(&net.TCPAddr{}, "odd")
-	}
-	if got := log.count("reason=odd"); got != refusalsLogged {
-		t.Errorf("logged %d times, want %d", got, refusalsLogged)
-	}
-	r.began = r.began.Add(-refusalsEvery)
-	r.Record(&net.TCPAddr{}, "odd")
-	log.waitFor(t, "count=40")
+		log.waitFor(t, "count=40")
+	})
 }
 
 // connTo is a connection with the given remote address.

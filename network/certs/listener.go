@@ -97,7 +97,7 @@ func (s *Source) ListenHTTP(l net.Listener, log *slog.Logger) *Listener {
 }
 
 func listen(port net.Listener, h handshaker, others Protocols, log *slog.Logger, timeout time.Duration, max int) *Listener {
-	l := &Listener{Listener: port, handshaker: h, others: others, refusals: &Refusals{Log: log}, timeout: timeout, max: max, results: make(chan accepted)}
+	l := &Listener{Listener: port, handshaker: h, others: others, refusals: NewRefusals(log), timeout: timeout, max: max, results: make(chan accepted)}
 	if limiter, ok := port.(HandshakeLimiter); ok {
 		l.max = limiter.HandshakesMax()
 	}

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
+
+	"github.com/kiloraft/kiloraft/internal/loglimit"
 )
 
 const (
@@ -32,18 +34,18 @@ var errSlow = errors.New("no response in time")
 
 // cache has the last answers for one type of record.
 type cache[T any] struct {
-	resolve func(ctx context.Context, name string, last []T) ([]T, error) // it does not change the last answer
+	resolve  func(ctx context.Context, name string, last []T) ([]T, error) // it does not change the last answer
+	warnings *loglimit.Limit                                               // by name
 
 	mu      sync.Mutex // guards the fields of all entries
 	entries *lru.Cache[string, *entry[T]]
 }
 
 type entry[T any] struct {
-	answer   []T
-	askedAt  time.Time     // when the lookup of answer began
-	latency  time.Duration // of the last lookup; 0 if that was lost or has failed
-	pending  *lookup       // the newest lookup, until it ends
-	warnedAt time.Time
+	answer  []T
+	askedAt time.Time     // when the lookup of answer began
+	latency time.Duration // of the last lookup; 0 if that was lost or has failed
+	pending *lookup       // the newest lookup, until it ends
 
 	confirmedAt time.Time // when the last lookup began that has given an answer, or "no such host"
 	deleted     error     // of that lookup
@@ -57,7 +59,7 @@ type lookup struct {
 
 func newCache[T any](resolve func(context.Context, string, []T) ([]T, error)) *cache[T] {
 	entries, _ := lru.New[string, *entry[T]](entriesMax) // fails only for a size below 1
-	return &cache[T]{resolve: resolve, entries: entries}
+	return &cache[T]{resolve: resolve, warnings: loglimit.New(1, warningInterval), entries: entries}
 }
 
 // get looks up a name, and returns its last answer if the lookup fails or is overdue.
@@ -78,16 +80,11 @@ func (c *cache[T]) get(ctx context.Context, name string, log *slog.Logger) (answ
 
 	c.mu.Lock()
 	answer = slices.Clone(e.answer)
-	stale = err != nil && len(answer) > 0
-	warns := stale && time.Since(e.warnedAt) >= warningInterval
-	if warns {
-		e.warnedAt = time.Now()
-	}
 	c.mu.Unlock()
-	if warns {
-		log.Warn("DNS lookup failed; using the last known answer", "name", name, "answer", answer, "err", err)
-	}
-	if stale {
+	if err != nil && len(answer) > 0 {
+		if _, ok := c.warnings.Allow(name, time.Now()); ok {
+			log.Warn("DNS lookup failed; using the last known answer", "name", name, "answer", answer, "err", err)
+		}
 		return answer, true, nil
 	}
 	return answer, false, err

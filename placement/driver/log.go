@@ -7,36 +7,31 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/loglimit"
 )
 
 // warnEvery is the least time between two warnings of one log.
 const warnEvery = time.Second
 
 // throttledLog writes at most one warning per warnEvery and counts the others, because what fails
-// for one shard often fails for a thousand. It is not safe for concurrent use.
+// for one shard often fails for a thousand.
 type throttledLog struct {
-	logger     *slog.Logger
-	env        env.Env
-	warned     bool
-	warnedAt   time.Duration
-	suppressed int // since then
+	logger *slog.Logger
+	env    env.Env
+	limit  *loglimit.Limit
 }
 
 func newThrottledLog(logger *slog.Logger, e env.Env) *throttledLog {
 	if logger == nil {
 		logger = slog.New(slog.DiscardHandler)
 	}
-	return &throttledLog{logger: logger, env: e}
+	return &throttledLog{logger: logger, env: e, limit: loglimit.New(1, warnEvery)}
 }
 
 func (l *throttledLog) warn(msg string, args ...any) {
-	now := l.env.Now()
-	if l.warned && now < l.warnedAt+warnEvery {
-		l.suppressed++
-		return
+	if omitted, ok := l.limit.Allow("", time.Time{}.Add(l.env.Now())); ok {
+		l.logger.Warn(msg, append(args, "suppressed", omitted)...)
 	}
-	l.logger.Warn(msg, append(args, "suppressed", l.suppressed)...)
-	l.warned, l.warnedAt, l.suppressed = true, now, 0
 }
 
 // info is for rare events: it is not throttled.

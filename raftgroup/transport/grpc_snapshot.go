@@ -117,13 +117,13 @@ func (p *peer) logFailure(err error) error {
 		return nil
 	}
 	err = fmt.Errorf("snapshot to node %d: %w", p.node, err)
-	p.transport.log.once(slog.LevelWarn, p.node, "cannot send a snapshot", err)
+	p.transport.logOnce(slog.LevelWarn, p.node, "cannot send a snapshot", err)
 	return err
 }
 
 func (t *TCP) closeChunks(s raftgroup.OutgoingSnapshot) {
 	if err := s.Chunks.Close(); err != nil {
-		t.log.once(slog.LevelWarn, 0, "failed to close the source of a snapshot", err)
+		t.logOnce(slog.LevelWarn, 0, "failed to close the source of a snapshot", err)
 	}
 }
 
@@ -434,7 +434,7 @@ func (t *TCP) receiveSnapshot(in *inbound) error {
 	}
 	if err := fillSink(sink, next, stall); err != nil {
 		t.counters.snapshotsAborted.Add(1)
-		t.log.once(slog.LevelWarn, in.node, "cannot receive a snapshot", err)
+		t.logOnce(slog.LevelWarn, in.node, "cannot receive a snapshot", err)
 		return err
 	}
 	t.counters.snapshotsReceived.Add(1)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/loglimit"
 	"github.com/kiloraft/kiloraft/internal/require"
 	"github.com/kiloraft/kiloraft/network/linkprobe"
 	"github.com/kiloraft/kiloraft/raftgroup"
@@ -123,7 +124,7 @@ type TCP struct {
 	identities   peerIdentities
 	counters     counters
 	chunks       api.FramePool // of snapshots
-	log          *limitedLog
+	logLimit     *loglimit.Limit
 	startTime    time.Time
 	sendPacer    pace.Pacer // of snapshots that are sent
 	receivePacer pace.Pacer // of large snapshots that are received
@@ -180,7 +181,7 @@ func NewTCP(cfg Config) (*TCP, error) {
 		dialOptions:    dial,
 		process:        process,
 		identities:     peerIdentities{self: handshakeReply{Cluster: cfg.Cluster, Node: cfg.Node, Incarnation: cfg.Incarnation, Process: process}, witness: cfg.Witness},
-		log:            newLimitedLog(cfg.Logger),
+		logLimit:       loglimit.New(1, logEvery),
 		ctx:            ctx,
 		cancel:         cancel,
 		startTime:      time.Now(),
@@ -377,42 +378,11 @@ func (t *TCP) spawn(f func()) bool {
 // currentReceiver returns the receiver. Call it after Start only.
 func (t *TCP) currentReceiver() raftgroup.Receiver { return *t.receiver.Load() }
 
-// limitedLog logs each kind of event at most once per logEvery and node.
-type limitedLog struct {
-	logger *slog.Logger
+const logEvery = 10 * time.Second
 
-	mu   sync.Mutex
-	last map[logKey]time.Time
-}
-
-type logKey struct {
-	node shard.NodeID
-	what string // a constant
-}
-
-const (
-	logEvery     = 10 * time.Second
-	logKeysLimit = 1024
-)
-
-func newLimitedLog(l *slog.Logger) *limitedLog {
-	return &limitedLog{logger: l, last: make(map[logKey]time.Time)}
-}
-
-func (l *limitedLog) once(level slog.Level, node shard.NodeID, what string, err error) {
-	now := time.Now()
-	l.mu.Lock()
-	key := logKey{node, what}
-	last, ok := l.last[key]
-	quiet := ok && now.Sub(last) < logEvery
-	if !quiet {
-		if len(l.last) >= logKeysLimit {
-			clear(l.last) // forgetting one only means that it is logged again
-		}
-		l.last[key] = now
-	}
-	l.mu.Unlock()
-	if !quiet {
-		l.logger.Log(context.Background(), level, what, "peer", uint64(node), "err", err)
+// logOnce logs each kind of event at most once per logEvery and node. what is a constant.
+func (t *TCP) logOnce(level slog.Level, node shard.NodeID, what string, err error) {
+	if _, ok := t.logLimit.Allow(fmt.Sprint(what, node), time.Now()); ok {
+		t.cfg.Logger.Log(context.Background(), level, what, "peer", uint64(node), "err", err)
 	}
 }

@@ -178,7 +178,7 @@ func (t *TCP) handshake(in *inbound) error {
 	}
 	h, err := decodeHandshakeRequest(frame)
 	if err != nil {
-		t.log.once(slog.LevelWarn, 0, "dropped a peer stream that was not opened by a node", err)
+		t.logOnce(slog.LevelWarn, 0, "dropped a peer stream that was not opened by a node", err)
 		return err
 	}
 	var older []*inbound
@@ -298,7 +298,7 @@ func (t *TCP) receiveMessages(in *inbound) error {
 			err = deliver(frame[1:])
 		}
 		if errors.Is(err, shard.ErrMalformed) {
-			t.log.once(slog.LevelError, in.node, "dropped the connection of a node: malformed frame", err)
+			t.logOnce(slog.LevelError, in.node, "dropped the connection of a node: malformed frame", err)
 		}
 		if err != nil {
 			return err

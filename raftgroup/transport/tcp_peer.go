@@ -433,13 +433,13 @@ func (p *peer) setUnreachable(wasConnected bool, err error) {
 	switch {
 	case !wasConnected && errors.As(err, &refused) && refused.Reason != NotReady:
 		p.transport.counters.connectsFailed.Add(1)
-		p.transport.log.once(slog.LevelError, p.node, "a peer rejected this node or is not the expected node", err)
+		p.transport.logOnce(slog.LevelError, p.node, "a peer rejected this node or is not the expected node", err)
 	case wasConnected:
 		p.transport.counters.disconnects.Add(1)
-		p.transport.log.once(slog.LevelWarn, p.node, "lost the connection to a node", err)
+		p.transport.logOnce(slog.LevelWarn, p.node, "lost the connection to a node", err)
 	default:
 		p.transport.counters.connectsFailed.Add(1)
-		p.transport.log.once(slog.LevelWarn, p.node, "cannot connect to a node", err)
+		p.transport.logOnce(slog.LevelWarn, p.node, "cannot connect to a node", err)
 	}
 	if report {
 		p.transport.currentReceiver().PeerUnreachable(p.node)

@@ -44,10 +44,10 @@ func (t *TCP) reportRefusal(h *handshakeRequest, why *RefusedError) {
 	t.cfg.Witness.noteRefusal(h.Node, h.Address, why)
 	switch {
 	case why.Reason == TooOld && h.Versions == clusterversion.Initial: // its next request may name the true versions
-		t.log.once(slog.LevelWarn, h.Node,
+		t.logOnce(slog.LevelWarn, h.Node,
 			"rejected a node that sent no cluster version; it will reconnect at once unless its binary is too old", why)
 	case why.Reason != NotReady:
-		t.log.once(slog.LevelError, h.Node, "rejected a connection from a node", why)
+		t.logOnce(slog.LevelError, h.Node, "rejected a connection from a node", why)
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"strings"
 	"sync"
@@ -409,15 +408,4 @@ func TestTransportNeedsAllItsDependencies(t *testing.T) {
 		}
 	}()
 	_, _ = NewTCP(cfg)
-}
-
-// The memory for what was logged is bounded.
-func TestLimitedLog(t *testing.T) {
-	l := newLimitedLog(slog.New(slog.DiscardHandler))
-	for i := range 3 * logKeysLimit {
-		l.once(slog.LevelInfo, shard.NodeID(i), "x", errTest)
-		if len(l.last) > logKeysLimit {
-			t.Fatalf("%d keys", len(l.last))
-		}
-	}
 }

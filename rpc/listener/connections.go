@@ -15,6 +15,7 @@ import (
 
 	"google.golang.org/grpc/peer"
 
+	"github.com/kiloraft/kiloraft/internal/loglimit"
 	"github.com/kiloraft/kiloraft/network/certs"
 	"github.com/kiloraft/kiloraft/rpc"
 	"github.com/kiloraft/kiloraft/rpc/audit"
@@ -30,18 +31,18 @@ import (
 type Connections struct {
 	max       int
 	log       *slog.Logger
+	logLimit  *loglimit.Limit
 	sibling   *Connections // nil without Split
 	strangers strangerBudget
 
-	mu       sync.Mutex
-	open     map[*Connection]struct{}
-	loggedAt time.Time
+	mu   sync.Mutex
+	open map[*Connection]struct{}
 }
 
 // NewConnections returns an empty table for at most max connections, whose strangers may take strangerBytes of memory.
 func NewConnections(max, strangerBytes int, log *slog.Logger) *Connections {
 	return &Connections{max: max, log: log, strangers: strangerBudget{bytesMax: strangerBytes},
-		open: make(map[*Connection]struct{})}
+		logLimit: loglimit.New(1, time.Minute), open: make(map[*Connection]struct{})}
 }
 
 // Split moves half of an empty table to a new one, which has its own budget for strangers. Each table may borrow what
@@ -245,13 +246,7 @@ func (a *Connections) closeSilent(max int) {
 
 // warn logs at most once a minute.
 func (a *Connections) warn(message string, attributes ...any) {
-	a.mu.Lock()
-	due := time.Since(a.loggedAt) >= time.Minute
-	if due {
-		a.loggedAt = time.Now()
-	}
-	a.mu.Unlock()
-	if due {
+	if _, ok := a.logLimit.Allow("", time.Now()); ok {
 		a.log.Warn(message, attributes...)
 	}
 }

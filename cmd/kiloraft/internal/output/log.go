@@ -6,10 +6,11 @@ import (
 	"io"
 	"log/slog"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 	"unicode"
+
+	"github.com/kiloraft/kiloraft/internal/loglimit"
 )
 
 // repeatInterval is the least time between two log lines that say the same.
@@ -45,7 +46,7 @@ func asInText(_ []string, a slog.Attr) slog.Attr {
 
 // WithoutRepeats returns a logger that passes the same line to h at most once a minute.
 func WithoutRepeats(h slog.Handler) *slog.Logger {
-	return slog.New(&repeatFilter{Handler: h, seen: &seenLines{last: map[string]*seenLine{}}})
+	return slog.New(&repeatFilter{Handler: h, seen: &seenLines{limit: loglimit.New(1, repeatInterval)}})
 }
 
 // repeatFilter writes a line, and the same line again after repeatInterval at the earliest, with the
@@ -58,19 +59,9 @@ type repeatFilter struct {
 }
 
 type seenLines struct {
-	dropped atomic.Uint64 // lines that the handler has failed to write since its last success
-
-	mu   sync.Mutex
-	last map[string]*seenLine // by what they say
+	dropped atomic.Uint64   // lines that the handler has failed to write since its last success
+	limit   *loglimit.Limit // by what the lines say
 }
-
-type seenLine struct {
-	written time.Time
-	left    int // lines left out since then
-}
-
-// maxSeenLines is the number of lines from which on old ones are forgotten.
-const maxSeenLines = 1000
 
 func (f *repeatFilter) Handle(ctx context.Context, r slog.Record) error {
 	if r.Level <= slog.LevelDebug {
@@ -82,7 +73,7 @@ func (f *repeatFilter) Handle(ctx context.Context, r slog.Record) error {
 		key.WriteString(attrKey(a))
 		return true
 	})
-	left, ok := f.seen.mayWrite(key.String(), r.Time)
+	left, ok := f.seen.limit.Allow(key.String(), r.Time)
 	if !ok {
 		return nil
 	}
@@ -120,28 +111,6 @@ func attrKey(a slog.Attr) string {
 		}, a.Value.String())
 	}
 	return " " + a.String()
-}
-
-// mayWrite reports whether a line may be written, and how many like it were left out before.
-func (s *seenLines) mayWrite(key string, now time.Time) (left int, ok bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if l := s.last[key]; l != nil {
-		if now.Sub(l.written) < repeatInterval {
-			l.left++
-			return 0, false
-		}
-		left = l.left
-	}
-	if len(s.last) >= maxSeenLines {
-		for k, l := range s.last {
-			if now.Sub(l.written) >= repeatInterval {
-				delete(s.last, k)
-			}
-		}
-	}
-	s.last[key] = &seenLine{written: now}
-	return left, true
 }
 
 func (f *repeatFilter) WithAttrs(attrs []slog.Attr) slog.Handler {
