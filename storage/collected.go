@@ -214,7 +214,7 @@ func (v *View) changesBelowThreshold(q HistoryQuery) (_ bool, err error) {
 		if rev < q.Start || rev > q.GCThreshold {
 			continue
 		}
-		h, _, _, err := v.version(key)
+		h, _, _, err := v.version(key, false)
 		if err != nil {
 			return false, err
 		}

@@ -27,7 +27,7 @@ func (v *View) VersionAt(key []byte, at shard.Revision) (h VersionHeader, value 
 	if record := v.it.LazyValue(); v.admit != nil && !v.admit(record.Len()) {
 		return h, nil, 0, false, ErrValueRefused
 	}
-	h, value, rev, err = v.version(key)
+	h, value, rev, err = v.version(key, false)
 	return h, value, rev, err == nil, err
 }
 
@@ -101,7 +101,7 @@ func (v *View) FindOpInSpan(span shard.Span, op shard.OpID, above shard.Revision
 			continue
 		}
 		w.pass(key)
-		h, _, _, err := v.version(key)
+		h, _, _, err := v.version(key, false)
 		if err != nil {
 			return 0, 0, err
 		}
@@ -159,13 +159,9 @@ func (v *View) EachVersion(
 	}
 	v.key = appendVersionKey(v.key[:0], key, at)
 	for ok := v.seekKey(); ok; ok = v.it.Next() {
-		_, rev, err := parseDataKey(v.it.Key())
+		h, value, rev, err := v.version(key, keyOnly)
 		if err != nil {
 			return err
-		}
-		h, value, err := v.readRow(key, rev, keyOnly)
-		if err != nil {
-			return fmt.Errorf("a key at revision %d: %w", rev, err)
 		}
 		if !each(rev, h, value) {
 			return nil
@@ -174,13 +170,13 @@ func (v *View) EachVersion(
 	return v.it.Error()
 }
 
-// version decodes the version at the iterator's position. value aliases it.
-func (v *View) version(key []byte) (h VersionHeader, value []byte, rev shard.Revision, err error) {
+// version decodes the version at the iterator's position. value aliases it. keyOnly is as in readRow.
+func (v *View) version(key []byte, keyOnly bool) (h VersionHeader, value []byte, rev shard.Revision, err error) {
 	_, rev, err = parseDataKey(v.it.Key())
 	if err != nil {
 		return h, nil, 0, err
 	}
-	if h, value, err = v.read(true); err != nil {
+	if h, value, err = v.readRow(key, rev, keyOnly); err != nil {
 		return h, nil, 0, fmt.Errorf("a key at revision %d: %w", rev, err)
 	}
 	return h, value, rev, nil
