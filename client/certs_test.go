@@ -50,7 +50,7 @@ func serveWithCertificates(t *testing.T, cluster *routertest.Cluster, dir string
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &stub{cluster: cluster, node: 1, listener: l, rpc: grpc.NewServer(append(api.ServerOptions(), grpc.Creds(certs.ServerCredentials()))...)}
+	s := &stub{cluster: cluster, node: 1, listener: l, rpc: grpc.NewServer(append(api.ServerOptions(), grpc.Creds(source.ServerCredentials()))...)}
 	kiloraftpb.RegisterClusterServer(s.rpc, s)
 	api.RegisterOperations(s.rpc, s)
 	cluster.Address = func(shard.NodeID) string { return l.Addr().String() }

@@ -6,11 +6,11 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/env/child"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/node/join"
 	"github.com/kiloraft/kiloraft/server"
 	"github.com/kiloraft/kiloraft/storage"
+	"github.com/kiloraft/kiloraft/test/kit/porttest"
 )
 
 func check(err error) {
@@ -28,7 +28,7 @@ func must[T any](v T, err error) T {
 func startNode() (address string, stop func()) { return startNodeAt(clusterversion.Newest) }
 
 func startNodeAt(version clusterversion.Version) (address string, stop func()) {
-	address, release, err := child.HoldPort()
+	address, release, err := porttest.Hold()
 	check(err)
 	dir := must(os.MkdirTemp("", "kiloraft-client-"))
 	environment, done := prod.New(), make(chan struct{}, 1)

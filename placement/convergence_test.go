@@ -138,7 +138,7 @@ func (w *cluster) split(s *Shard, st *Step) {
 
 func (w *cluster) round(chaos bool) (steps int) {
 	w.pass(chaos)
-	for _, st := range Decide(w.view(), Limits{StepsMax: 1 + w.r.IntN(64), LearnersMax: 1 + w.r.IntN(20)}) {
+	for _, st := range decide(w.view(), Limits{StepsMax: 1 + w.r.IntN(64), LearnersMax: 1 + w.r.IntN(20)}) {
 		steps++
 		s := w.shards[st.Shard-1]
 		if s.InFlight != nil || s.Descriptor.ID != st.Shard || s.Descriptor.Epoch != st.Epoch || s.Leader != st.Leader || !w.live[s.Leader] {
@@ -162,7 +162,7 @@ func (w *cluster) round(chaos bool) (steps int) {
 func (w *cluster) check() error {
 	leaders := map[shard.NodeID]int{}
 	for _, s := range w.shards {
-		voters, want := 0, VotersWanted(s.Descriptor.ID, w.nodes)
+		voters, want := 0, Limits{}.VotersWanted(s.Descriptor.ID, w.nodes)
 		for _, r := range s.Descriptor.Replicas {
 			if r.Role == shard.Voter {
 				voters++
@@ -300,7 +300,7 @@ func BenchmarkDecideAtRest(b *testing.B) {
 	}
 	b.ReportAllocs()
 	for b.Loop() {
-		if steps := Decide(v, Limits{}); len(steps) != 0 {
+		if steps := decide(v, Limits{}); len(steps) != 0 {
 			b.Fatal(steps)
 		}
 	}

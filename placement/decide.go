@@ -2,12 +2,6 @@ package placement
 
 import "github.com/kiloraft/kiloraft/shard"
 
-// Decide returns the steps for a view, within limits.
-func Decide(v View, limits Limits) []Step {
-	steps, _ := NewPlan(v, limits).Decide(v.Shards)
-	return steps
-}
-
 // Decide decides and begins the steps for shards that the plan has counted. deferred are the
 // shards whose steps exceed Limits.StepsMax, in the order in which the caller should ask for
 // them with Next when other steps have ended.

@@ -93,7 +93,7 @@ func (w *changingCluster) round(chaos bool) (steps int) {
 			}
 		}
 	}
-	for _, st := range Decide(v, Limits{StepsMax: 1 + w.r.IntN(64)}) {
+	for _, st := range decide(v, Limits{StepsMax: 1 + w.r.IntN(64)}) {
 		steps++
 		s := w.shards[st.Shard-1]
 		w.checkStep(s, &st)

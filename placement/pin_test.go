@@ -306,7 +306,7 @@ func TestAPinFillsNoDisk(t *testing.T) {
 		v := parseView(t, fmt.Sprintf(`nodes 1 2 3:disk=%d/1000:store=%d 4
 			pin b 1,2,3
 			shard 2 leader=1 start=b end=c 1@1 2@2 3@4`, free, 950-free))
-		if steps := Decide(v, Limits{}); (len(steps) > 0) != moves {
+		if steps := decide(v, Limits{}); (len(steps) > 0) != moves {
 			t.Errorf("with %d of 1000 GiB free: %v", free, steps)
 		}
 	}

@@ -99,8 +99,8 @@ func FuzzDecide(f *testing.F) { f.Fuzz(rapid.MakeFuzz(everyStepIsSound)) }
 func everyStepIsSound(t *rapid.T) {
 	v := drawView(t)
 	limits := Limits{StepsMax: rapid.IntRange(1, 10).Draw(t, "steps at most")}
-	steps := Decide(v, limits)
-	if first, again := stepTexts(steps), stepTexts(Decide(v, limits)); !slices.Equal(first, again) {
+	steps := decide(v, limits)
+	if first, again := stepTexts(steps), stepTexts(decide(v, limits)); !slices.Equal(first, again) {
 		t.Fatalf("the same view gives %q, and %q", first, again)
 	}
 	inFlight := 0

@@ -10,9 +10,6 @@ import (
 // failures. It has three if only these survive the loss of any zone or region.
 const MetaReplicationFactor = 5
 
-// VotersWanted is Limits.VotersWanted with the default replication factor.
-func VotersWanted(id shard.ID, nodes int) int { return Limits{}.VotersWanted(id, nodes) }
-
 // VotersWanted returns the number of voters that a shard should have on a number of nodes that
 // serve and have no localities.
 func (l Limits) VotersWanted(id shard.ID, nodes int) int {

@@ -145,17 +145,12 @@ func (v *View) LeaseOf(key []byte) (shard.LeaseID, shard.Revision, error) {
 	return row.Lease, attached, err
 }
 
-// LeasedKeys returns a page of the wanted keys whose newest value names one of some leases, which are in order. The
-// page begins at from. next is where the next one begins; its Lease is 0 after the last. Any page may be empty. The caller
-// owns the results.
-func (v *View) LeasedKeys(leases []shard.LeaseID, from shard.LeasedKey, wanted func(key []byte) bool) (keys []shard.LeasedKey, next shard.LeasedKey, err error) {
-	return v.FindLeased(&shard.LeaseRequest{IDs: leases, From: from}, func(key []byte) ([]*shard.Part, bool) {
-		return nil, wanted(key)
-	})
-}
-
-// FindLeased is LeasedKeys with the options of a shard.KindFindLeased. locate reports whether a key is wanted, and
-// returns the sweeps of its shard. Keys that these have yet to delete are left out.
+// FindLeased returns a page of the wanted keys whose newest value names one of the leases q.IDs, which are in order.
+// The page begins at q.From. next is where the next one begins; its Lease is 0 after the last. Any page may be empty.
+// The caller owns the results.
+//
+// locate reports whether a key is wanted, and returns the sweeps of its shard. Keys that these have yet to delete are
+// left out.
 func (v *View) FindLeased(q *shard.LeaseRequest, locate func(key []byte) (sweeps []*shard.Part, wanted bool)) (
 	keys []shard.LeasedKey, next shard.LeasedKey, err error) {
 	var p leasePage

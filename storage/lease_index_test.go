@@ -19,7 +19,9 @@ func allLeasedKeys(t *testing.T, e *Engine, leases ...shard.LeaseID) (all []stri
 	v := e.NewView()
 	defer v.Close()
 	for from := (shard.LeasedKey{}); ; {
-		keys, next, err := v.LeasedKeys(leases, from, func(key []byte) bool { return string(key[1:]) != "unwanted" })
+		keys, next, err := v.FindLeased(&shard.LeaseRequest{IDs: leases, From: from}, func(key []byte) ([]*shard.Part, bool) {
+			return nil, string(key[1:]) != "unwanted"
+		})
 		if err != nil || len(keys) > leasePageEntriesMax {
 			t.Fatal(len(keys), err)
 		}

@@ -3,7 +3,7 @@
 //
 //	source, err := certs.OpenNode(dir, host, log)     // a server
 //	listener := source.ListenGRPC(port, log)
-//	server := grpc.NewServer(grpc.Creds(certs.ServerCredentials()))
+//	server := grpc.NewServer(grpc.Creds(source.ServerCredentials()))
 //	caller, ok := certs.CallerFromContext(ctx)        // in a handler: caller.Identity.Role
 //
 //	source, err := certs.OpenClient(dir, name, log)   // a client

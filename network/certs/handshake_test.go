@@ -46,7 +46,7 @@ func serveOn(t *testing.T, l net.Listener, log *testLog) *testServer {
 			}
 			defer conn.Close()
 			if _, secure := conn.(*tls.Conn); secure {
-				_, info, err := ServerCredentials().ServerHandshake(conn)
+				_, info, err := new(Source).ServerCredentials().ServerHandshake(conn)
 				if err != nil {
 					t.Error(err)
 					return

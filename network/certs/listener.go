@@ -80,7 +80,7 @@ var (
 )
 
 // ListenGRPC returns a listener for gRPC and HTTP (see SpeaksHTTP), and serves the other protocols. Every caller must show a
-// certificate. The server also needs ServerCredentials.
+// certificate. The server also needs Source.ServerCredentials.
 func (s *Source) ListenGRPC(l net.Listener, others Protocols, log *slog.Logger) *Listener {
 	protocols := append(slices.Sorted(maps.Keys(others)), GRPC, HTTP)
 	if s.peers != nil && s.peers.SecretFile == "" {
@@ -313,9 +313,6 @@ func drain(ctx context.Context, raw net.Conn) {
 
 // ServerCredentials returns the credentials of a gRPC server whose port is a Listener. With them
 // handlers can call CallerFromContext.
-func ServerCredentials() credentials.TransportCredentials { return serverCredentials{} }
-
-// ServerCredentials is the function of that name, also for a Source of OpenPeer.
 func (s *Source) ServerCredentials() credentials.TransportCredentials { return serverCredentials{s} }
 
 type serverCredentials struct{ source *Source }
@@ -332,7 +329,7 @@ func (c serverCredentials) ServerHandshake(conn net.Conn) (net.Conn, credentials
 	if caller, shown := c.source.Caller(&state); shown {
 		return forGRPC(t), caller, nil
 	}
-	if c.source == nil || c.source.peers == nil {
+	if c.source.peers == nil {
 		return nil, nil, errors.New("the connection has no certificate")
 	}
 	return conn, nil, nil

@@ -24,7 +24,7 @@ func newMergeCluster(t *testing.T, nodes, users int, tuning Tuning, prepare func
 	w := newCluster(t, nodes, users)
 	for i, s := range w.shards {
 		s.d.Replicas, s.d.Mergeable = nil, i > 1
-		for r := range placement.VotersWanted(s.d.ID, nodes) {
+		for r := range (placement.Limits{}).VotersWanted(s.d.ID, nodes) {
 			s.d.Replicas = append(s.d.Replicas, shard.Replica{ID: shard.ReplicaID(r + 1), Node: shard.NodeID((i+r)%nodes + 1), Role: shard.Voter})
 			s.match[shard.ReplicaID(r+1)] = commitIndex
 		}

@@ -20,7 +20,7 @@ import (
 func (c *cluster) balanced(nodes int) bool {
 	replicas := map[uint64]int{}
 	for _, s := range c.shardList() {
-		if !s.HasVoters(placement.VotersWanted(shard.ID(s.ID), nodes)) {
+		if !s.HasVoters((placement.Limits{}).VotersWanted(shard.ID(s.ID), nodes)) {
 			return false
 		}
 		for _, r := range s.Replicas {

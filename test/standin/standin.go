@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/env/child"
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
+	"github.com/kiloraft/kiloraft/test/kit/porttest"
 )
 
 // Start starts a server in a process group of its own. Its data folder and its log are in dir.
@@ -30,7 +30,7 @@ func Start(dir, addr, join string) (*subprocess.Process, error) {
 
 // StartTemporary starts a server on a free port. stop kills it and removes its data.
 func StartTemporary() (addr string, stop func(), err error) {
-	addr, release, err := child.HoldPort()
+	addr, release, err := porttest.Hold()
 	if err != nil {
 		return "", nil, err
 	}

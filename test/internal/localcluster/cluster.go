@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/env/child"
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
+	"github.com/kiloraft/kiloraft/test/kit/porttest"
 )
 
 // Cluster is some nodes, and the command line that operates them. N is *Node, or points to a type that embeds Node.
@@ -29,7 +29,7 @@ type Cluster[N interface{ node() *Node }] struct {
 
 // Reserve returns a loopback address that belongs to the cluster until Close, also while nothing listens there.
 func (c *Cluster[N]) Reserve() (string, error) {
-	address, release, err := child.HoldPort()
+	address, release, err := porttest.Hold()
 	if err == nil {
 		c.releases = append(c.releases, release)
 	}

@@ -155,7 +155,7 @@ func (f *Cluster) Listen(address, certsDir string) (*grpc.Server, net.Listener, 
 		if err != nil {
 			return nil, nil, errors.Join(err, l.Close())
 		}
-		l, options = source.ListenGRPC(l, nil, log), append(options, grpc.Creds(certs.ServerCredentials()))
+		l, options = source.ListenGRPC(l, nil, log), append(options, grpc.Creds(source.ServerCredentials()))
 	}
 	s := grpc.NewServer(options...)
 	kiloraftpb.RegisterClusterServer(s, kiloraftpb.UnimplementedClusterServer{})

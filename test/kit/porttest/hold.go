@@ -1,11 +1,10 @@
-package child
+package porttest
 
 import "net"
 
-// HoldPort returns a loopback address for a node that is about to start; package test/kit/porttest says how
-// it is held. It belongs to the caller until it calls release, which it must keep: the garbage collector closes
-// forgotten sockets.
-func HoldPort() (address string, release func(), err error) {
+// Hold is Reserve for callers without a testing.TB. The address belongs to the caller until it calls release, which
+// it must keep: the garbage collector closes forgotten sockets.
+func Hold() (address string, release func(), err error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return "", nil, err
