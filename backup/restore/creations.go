@@ -77,34 +77,24 @@ func (c *creations) eachBatch(order bulkload.Order, write func([]entry) error) e
 		keysMax, bytesMax = orderedKeysMax, orderedBytesMax
 	}
 	var batch []entry
+	var created []client.KeyMeta
 	var size int
 	err := c.each(func(e entry) error {
 		full := len(batch) == keysMax || size+len(e.key)+len(e.value) > bytesMax
-		if len(batch) > 0 && (full || needsNextBatch(e, batch, order)) {
+		next := client.KeyMeta{CreateRevision: e.created, Lease: e.lease}
+		if len(batch) > 0 && (full || order.NeedsNextBatch(created, next, lockOf(e) != nil)) {
 			if err := write(batch); err != nil {
 				return err
 			}
-			batch, size = nil, 0
+			batch, created, size = nil, nil, 0
 		}
-		batch, size = append(batch, e), size+len(e.key)+len(e.value)
+		batch, created, size = append(batch, e), append(created, next), size+len(e.key)+len(e.value)
 		return nil
 	})
 	if err != nil || len(batch) == 0 {
 		return err
 	}
 	return write(batch)
-}
-
-// needsNextBatch reports whether an entry needs a later revision than a batch can give it. Two waiters of a lock that
-// tie would both find nobody before them.
-func needsNextBatch(e entry, batch []entry, order bulkload.Order) bool {
-	if order != bulkload.OrderOfLocks || e.lease == 0 {
-		return order == bulkload.OrderByBatches && e.created != batch[0].created
-	}
-	waits := lockOf(e) != nil
-	return slices.ContainsFunc(batch, func(other entry) bool {
-		return other.lease != 0 && other.created != e.created && (waits || other.lease != e.lease)
-	})
 }
 
 // putsInOrder returns the puts of entries, which it may sort. If they create their keys, it keeps their order.

@@ -3,7 +3,9 @@ package bulkload
 import (
 	"context"
 	"fmt"
+	"slices"
 
+	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/words"
 )
@@ -19,6 +21,21 @@ const (
 	// OrderOfLocks is the fast choice for such a target. Keys may share a create revision, unless they wait for a lock.
 	OrderOfLocks
 )
+
+// NeedsNextBatch reports whether a put that creates a key needs a later revision than a batch can give it. key, and the
+// keys that the batch creates, are as in the source.
+//
+// With OrderOfLocks, keys may tie unless they have different leases, or the key isWaiter of a lock. For example, lock/a
+// has lease 1 and revision 5, and lock/b has lease 2 and revision 6. In a tie, both would find nobody before them.
+func (o Order) NeedsNextBatch(batch []client.KeyMeta, key client.KeyMeta, isWaiter bool) bool {
+	if o == OrderInBatch || (o == OrderOfLocks && key.Lease == 0) {
+		return false
+	}
+	return slices.ContainsFunc(batch, func(other client.KeyMeta) bool {
+		mayCompete := other.Lease != 0 && (isWaiter || other.Lease != key.Lease)
+		return other.CreateRevision != key.CreateRevision && (o == OrderByBatches || mayCompete)
+	})
+}
 
 // ChooseOrder returns the order for the target. allowTies counts only below cluster version 16.
 func (t Target) ChooseOrder(ctx context.Context, allowTies bool) (Order, error) {

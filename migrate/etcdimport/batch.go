@@ -3,12 +3,9 @@ package etcdimport
 // Batches are written one after the other, so the order of the source is never inverted. One batch for each revision of the source
 // would be too slow to catch up. So groups share a batch, in which each has a revision of its own (bulkload.OrderInBatch).
 //
-// Below cluster version 16 a batch has one revision. Groups then share it unless that hides something:
-//
-//   - Keys that were created at different revisions must not tie. Queues and locks order their keys that way.
-//   - With bulkload.OrderOfLocks that holds only for keys with different leases. Two waiters of a lock would both find
-//     nobody before them.
-//   - A put must not replace the delete of its key. The key would keep its old create revision.
+// Below cluster version 16 a batch has one revision. Groups then share it unless that hides the order in which keys were
+// created (bulkload.Order.NeedsNextBatch), or a put replaces the delete of its key, which would keep its old create
+// revision.
 
 import (
 	"bytes"
@@ -29,17 +26,19 @@ const batchBytes = 1 << 20
 // write is a put or a delete.
 type write struct {
 	op      client.BatchOp
-	created int64 // the source's create revision, if the put creates its key; else 0
+	created client.KeyMeta // the source's create revision and lease, if the put creates its key; else zero
 }
 
 func putOf(kv *mvccpb.KeyValue, creates bool) write {
 	w := write{op: client.PutOp(kv.Key, kv.Value)}
-	if creates {
-		w.created = kv.CreateRevision
-	}
 	w.op.Lease = client.LeaseID(kv.Lease)
+	if creates {
+		w.created = client.KeyMeta{CreateRevision: client.Revision(kv.CreateRevision), Lease: w.op.Lease}
+	}
 	return w
 }
+
+func (w write) creates() bool { return w.created.CreateRevision != 0 }
 
 // group is writes that should be atomic.
 type group []write
@@ -49,8 +48,7 @@ type batch struct {
 	groups        []group
 	writes, bytes int
 	deleted       map[string]bool
-	created       int64                   // of the last write that creates a key
-	leases        map[client.LeaseID]bool // of the keys that it creates
+	created       []client.KeyMeta
 }
 
 // accepts reports whether a group may share the batch.
@@ -58,10 +56,9 @@ func (b *batch) accepts(g group, order bulkload.Order) bool {
 	size := b.bytes
 	for _, w := range g {
 		size += len(w.op.Key) + len(w.op.Value)
-		otherLease := len(b.leases) > 1 || len(b.leases) == 1 && !b.leases[w.op.Lease]
-		later := w.created != 0 && b.created != 0 && w.created != b.created
-		mustFollow := order == bulkload.OrderByBatches || (w.op.Lease != 0 && otherLease)
-		if order != bulkload.OrderInBatch && ((later && mustFollow) || b.deleted[string(w.op.Key)]) {
+		// etcd names a waiter by its lease, so the waiters of one lock have different leases.
+		mustFollow := w.creates() && order.NeedsNextBatch(b.created, w.created, false)
+		if mustFollow || (order != bulkload.OrderInBatch && b.deleted[string(w.op.Key)]) {
 			return false
 		}
 	}
@@ -77,17 +74,16 @@ func (b *batch) overlaps(g group) bool {
 
 func (b *batch) add(g group) {
 	if b.groups == nil {
-		b.deleted, b.leases = map[string]bool{}, map[client.LeaseID]bool{}
+		b.deleted = map[string]bool{}
 	}
 	b.groups, b.writes = append(b.groups, g), b.writes+len(g)
 	for _, w := range g {
 		b.bytes += len(w.op.Key) + len(w.op.Value)
-		b.created = max(b.created, w.created)
 		switch {
 		case w.op.Kind == shard.KindDelete:
 			b.deleted[string(w.op.Key)] = true
-		case w.created != 0 && w.op.Lease != 0:
-			b.leases[w.op.Lease] = true
+		case w.creates():
+			b.created = append(b.created, w.created)
 		}
 	}
 }
@@ -158,11 +154,11 @@ func operations(groups []group, order bulkload.Order) (ops []client.BatchOp) {
 	if order != bulkload.OrderInBatch {
 		return lastOps(groups)
 	}
-	var created int64 // by the write before
+	var created client.Revision // by the write before
 	for _, g := range groups {
 		for i, w := range g {
-			w.op.NextRevision = i == 0 && (w.created == 0 || w.created != created)
-			ops, created = append(ops, w.op), w.created
+			w.op.NextRevision = i == 0 && (!w.creates() || w.created.CreateRevision != created)
+			ops, created = append(ops, w.op), w.created.CreateRevision
 		}
 	}
 	return ops

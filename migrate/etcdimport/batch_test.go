@@ -31,6 +31,7 @@ func TestWhatSharesABatch(t *testing.T) {
 		"one lease":           {first: group{create("a", 1)}, next: create("b", 1), shares: true},
 		"two leases":          {first: group{create("a", 1)}, next: create("b", 2)},
 		"one of two leases":   {first: group{create("a", 1), create("b", 2)}, next: create("c", 2)},
+		"an older lease":      {first: group{create("a", 1), create("b1", 0)}, next: create("b2", 2)},
 		"updates":             {first: group{create("a", 1)}, next: update("a", 2), strict: true, shares: true},
 		"created again":       {first: group{{op: client.DeleteOp([]byte("a"))}}, next: create("a", 0)},
 		"too many operations": {first: make(group, shard.BatchOpsMax), next: create("a", 0)},
