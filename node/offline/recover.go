@@ -8,6 +8,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/meta/catalog"
 	"github.com/kiloraft/kiloraft/node/join"
+	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
 	"github.com/kiloraft/kiloraft/replica/revision"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/quarantine"
@@ -152,7 +153,6 @@ func planRecovery(e *storage.Engine, environment env.Env, r storage.ReplicaRecor
 	if p.Restoring, err = staysRestoring(log, &state); err != nil {
 		return Recovery{}, err
 	}
-	remaining := []shard.Replica{own}
 	for _, o := range d.Replicas {
 		switch {
 		case o.ID == own.ID:
@@ -160,10 +160,10 @@ func planRecovery(e *storage.Engine, environment env.Env, r storage.ReplicaRecor
 			p.Lost = append(p.Lost, o)
 		default:
 			p.Others = append(p.Others, o)
-			remaining = append(remaining, o)
 		}
 	}
-	p.MajorityRemains = isMajority(d.Replicas, remaining)
+	remains := func(n shard.NodeID) bool { return n == own.Node || !slices.Contains(lost, n) }
+	p.MajorityRemains = rollcall.IsQuorum(&d, remains)
 	p.After = d.Clone()
 	p.After.Merge = recoveredMerge(d.Merge)
 	// Twice, because this replica may lack some of the changes that count.
@@ -173,23 +173,6 @@ func planRecovery(e *storage.Engine, environment env.Env, r storage.ReplicaRecor
 	p.After.Epoch.ConfVersion += jump
 	p.After.Replicas = []shard.Replica{{ID: p.New, Node: own.Node, Role: shard.Voter}}
 	return p, nil
-}
-
-// isMajority reports whether the remaining replicas are a majority of all. In a joint
-// configuration they must be one in both halves.
-func isMajority(all, remaining []shard.Replica) bool {
-	decides := func(also shard.Role) bool {
-		votes := func(rs []shard.Replica) (n int) {
-			for _, r := range rs {
-				if r.Role == shard.Voter || r.Role == also {
-					n++
-				}
-			}
-			return n
-		}
-		return votes(remaining) > votes(all)/2
-	}
-	return decides(shard.Incoming) && decides(shard.Outgoing)
 }
 
 // Recover carries out plans that PlanRecovery made from the same engine: all of them or none.

@@ -26,39 +26,6 @@ func newReplicas(roles ...shard.Role) (rs []shard.Replica) {
 	return rs
 }
 
-// TestIsMajority covers joint configurations, which need a majority of the old voters and of the
-// new ones.
-func TestIsMajority(t *testing.T) {
-	const v, l, in, out = shard.Voter, shard.Learner, shard.Incoming, shard.Outgoing
-	for _, c := range []struct {
-		all       []shard.Replica
-		remaining []int // indices of all
-		want      bool
-	}{
-		{newReplicas(v), []int{0}, true},
-		{newReplicas(v, v), []int{0}, false},
-		{newReplicas(v, v, v), []int{0}, false},
-		{newReplicas(v, v, v), []int{0, 2}, true},
-		{newReplicas(v, v, v, v), []int{0, 1}, false},
-		{newReplicas(v, v, v, l, l), []int{0, 3, 4}, false},
-		{newReplicas(v, v, v, l), []int{3}, false},
-		{newReplicas(v, v, in, out), []int{0, 1}, true},
-		{newReplicas(v, v, in, out), []int{0, 2}, false},
-		{newReplicas(v, v, in, out), []int{0, 3}, false},
-		{newReplicas(v, v, in, out), []int{0, 2, 3}, true},
-		{newReplicas(v, in, in, out, out), []int{0, 1, 3}, true},
-		{newReplicas(v, in, in, out, out), []int{0, 1, 2}, false},
-	} {
-		var remaining []shard.Replica
-		for _, i := range c.remaining {
-			remaining = append(remaining, c.all[i])
-		}
-		if got := isMajority(c.all, remaining); got != c.want {
-			t.Errorf("%v of %v: %v", remaining, c.all, got)
-		}
-	}
-}
-
 // openTestStore returns the store of node 2. It has replica 2 of the meta shard and of a user
 // shard, which have three replicas each.
 func openTestStore(t *testing.T) (*storage.Engine, *prod.Env) {
