@@ -87,11 +87,15 @@ func TestFirstAttemptGivesWayToAQueue(t *testing.T) {
 		const took = 10 * time.Millisecond
 		var all contenders
 		all.join(contended("a", "a\x00").contended)
+		all.join(contended("x/c", "x/c\x00").contended)
 		for _, x := range []struct {
-			read, written string
-			want          time.Duration
-		}{{"a", "a", took}, {"a", "b", 0}, {"b", "a", 0}, {"b", "b", 0}} {
-			tx, began := &Tx{c: FromRouter(nil), ctx: t.Context()}, time.Now()
+			prefix, read, written string
+			want                  time.Duration
+		}{
+			{"", "a", "a", took}, {"", "a", "b", 0}, {"", "b", "a", 0}, {"", "b", "b", 0},
+			{"x/", "c", "c", took}, {"y/", "c", "c", 0},
+		} {
+			tx, began := &Tx{c: FromRouter(nil).WithPrefix([]byte(x.prefix)), ctx: t.Context()}, time.Now()
 			tx.noteRead([]byte(x.read), KeyValue{}, true)
 			_ = tx.Put([]byte(x.written), nil)
 			(&repetition{contenders: &all}).giveWay(tx, took)

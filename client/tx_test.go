@@ -319,6 +319,55 @@ func TestHandover(t *testing.T) {
 	}
 }
 
+// A transaction reads what the cluster has, also if the one before it in the queue cannot hand its write over.
+func TestHandoverHasNoForeignKeyAndLosesNoTTL(t *testing.T) {
+	t.Parallel()
+	ctx, c, key := t.Context(), clustertest.Start(t, clustertest.Config{}).Client(), []byte("k")
+	own := c.WithPrefix([]byte("b/"))
+	for name, first := range map[string]func(*client.Tx) error{
+		"a put with a TTL": func(tx *client.Tx) error {
+			must(tx.Get([]byte("b/k")))
+			return tx.Put([]byte("b/k"), []byte("expires"), client.WithTTL(time.Hour))
+		},
+		"a put outside the prefix": func(tx *client.Tx) error {
+			_, _ = tx.Get([]byte("a/k"))
+			for _, err := range tx.Scan(client.ScanOptions{Start: []byte("a/k"), End: []byte("c")}) {
+				check(err)
+			}
+			return tx.Put([]byte("a/k"), []byte("foreign"))
+		},
+	} {
+		second := func(tx *client.Tx) error {
+			got := must(tx.Get(key))
+			if want := must(own.GetAt(ctx, key, must(tx.Revision()))); !reflect.DeepEqual(got, want) {
+				t.Errorf("after %s, a transaction sees %+v, and the cluster has %+v", name, got, want)
+			}
+			return tx.Put(key, nil)
+		}
+		var group sync.WaitGroup
+		start := make(chan struct{})
+		enqueue := func(c *client.Client, f func(*client.Tx) error) {
+			ahead := client.Contenders(c)
+			group.Go(func() {
+				must(c.Transact(ctx, func(tx *client.Tx) error {
+					if tx.Attempt() > 1 {
+						<-start
+					} else {
+						defer func() { must(own.Put(ctx, key, nil)) }() // a conflict
+					}
+					return f(tx)
+				}))
+			})
+			waittest.Until(t, "it is in the queue", func() bool { return client.Contenders(c) > ahead })
+		}
+		must(own.Put(ctx, key, nil))
+		enqueue(c, first)
+		enqueue(own, second)
+		close(start)
+		group.Wait()
+	}
+}
+
 // A transaction that has put many keys does not fetch a row for each of them.
 func TestLimitedScanIgnoresLaterWrites(t *testing.T) {
 	cluster, c := openCluster(t, 1)
