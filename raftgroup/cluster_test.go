@@ -199,7 +199,7 @@ func (n *testNode) config() Config {
 	if n.c.config != nil {
 		n.c.config(&cfg)
 	}
-	return Complete(cfg)
+	return Standalone(cfg)
 }
 
 // coveredBy returns another shard than id that covers a part of span here, or 0.

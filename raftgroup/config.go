@@ -12,8 +12,8 @@ import (
 	"github.com/kiloraft/kiloraft/storage"
 )
 
-// Config of a host. All functions, pointers and interfaces but Logger are required. Zero fields that have a default
-// take it.
+// Config of a host. All functions, pointers and interfaces but Logger are required; Standalone has
+// stand-ins for most of them. Zero fields that have a default take it.
 type Config struct {
 	Node        shard.NodeID
 	Incarnation uint64 // never used before by this node

@@ -31,7 +31,7 @@ func TestTurnBeforeTheGroupIsComplete(t *testing.T) {
 	}
 	var hosts [4]*Host
 	ran := make(chan struct{})
-	hosts[1], err = NewHost(Complete(Config{Node: 1, Incarnation: 1, Env: e, Engine: engine,
+	hosts[1], err = NewHost(Standalone(Config{Node: 1, Incarnation: 1, Env: e, Engine: engine,
 		Transport: newDirect(e, 1, &hosts), Tick: time.Hour,
 		NewMachine: func(g *Group, s *storage.ReplicaState) (Machine, error) {
 			g.RunOnTurn(func() { close(ran) }, func(error) { close(ran) })

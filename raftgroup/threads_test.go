@@ -160,7 +160,7 @@ func newTrio(t testing.TB, groups int, fs func() vfs.FS, dir string, tick time.D
 		for _, f := range adjust {
 			f(&cfg)
 		}
-		if c.hosts[n], err = NewHost(Complete(cfg)); err != nil {
+		if c.hosts[n], err = NewHost(Standalone(cfg)); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -14,7 +14,6 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/raftgroup"
-	"github.com/kiloraft/kiloraft/raftgroup/raftgrouptest"
 	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -89,7 +88,7 @@ func bounds(i int) shard.Span {
 
 // hostConfig connects a host to its store as a node does.
 func hostConfig(s *Store, transport raftgroup.Transport, nodes ...shard.NodeID) raftgroup.Config {
-	return raftgrouptest.Complete(raftgroup.Config{
+	return raftgroup.Standalone(raftgroup.Config{
 		Node: s.cfg.Node, Incarnation: 1, Env: s.cfg.Env, Engine: s.cfg.Engine, Transport: transport,
 		NewMachine: s.NewMachine, ReserveSpan: s.ReserveSpan, Pinned: s.Pinned, Covers: s.Covers,
 		Spares: s.Disks().Spares, Withholds: s.cfg.Quarantine.Holds, Quarantine: s.cfg.Quarantine,

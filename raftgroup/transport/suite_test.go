@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
@@ -117,14 +116,7 @@ func (f *tcpFixture) listen(node shard.NodeID) net.Listener {
 
 // testConfig returns the required fields. The node knows no address, and no earlier process of another one answers it.
 func testConfig(node shard.NodeID, incarnation uint64) Config {
-	return Config{
-		Cluster: testCluster, Node: node, Incarnation: incarnation, Gate: clusterversion.NewGate(testVersions),
-		Addresses: noAddress, Dial: dialPlain,
-		DialOptions: []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())},
-		Running:     func(string, shard.NodeID, time.Duration) (uint64, bool) { return 0, false },
-		OnPeer:      func(Peer) {},
-		OnRefused:   func(shard.NodeID, *RefusedError) {},
-	}
+	return InsecureConfig(testCluster, node, incarnation, clusterversion.NewGate(testVersions))
 }
 
 func noAddress(shard.NodeID) string { return "" }

@@ -1,7 +1,6 @@
 package revision
 
 import (
-	"context"
 	"fmt"
 	"log/slog"
 	"net"
@@ -12,13 +11,10 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/network/retry"
 	"github.com/kiloraft/kiloraft/raftgroup"
-	"github.com/kiloraft/kiloraft/raftgroup/raftgrouptest"
 	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
 	"github.com/kiloraft/kiloraft/raftgroup/transport/transporttest"
@@ -95,7 +91,7 @@ func startMeta(b *testing.B, peers peering, kv *unreachable) []*metaNode {
 		cfg.Node, cfg.Revisions, cfg.Oracle = id, n.client, n.oracle
 		n.store = replica.NewStore(cfg)
 		to := peers.join(n)
-		if n.host, err = raftgroup.NewHost(raftgrouptest.Complete(raftgroup.Config{
+		if n.host, err = raftgroup.NewHost(raftgroup.Standalone(raftgroup.Config{
 			Node: id, Incarnation: 1, Env: n.env, Engine: n.engine, Transport: to,
 			NewMachine: n.store.NewMachine, ReserveSpan: n.store.ReserveSpan, OnDatagram: n.client.ReceiveDatagram,
 			Nodes: func() []shard.NodeID { return []shard.NodeID{1, 2, 3} }})); err != nil {
@@ -180,13 +176,9 @@ func (g *overTCP) join(n *metaNode) interface {
 	g.mu.Lock()
 	g.book[n.id] = l.Addr().String()
 	g.mu.Unlock()
-	t, err := transport.NewTCP(transport.Config{Cluster: shard.ClusterID{1}, Node: n.id, Incarnation: 1, Address: l.Addr().String(), Addresses: g.address,
-		Gate: n.engine.Gate(), OnPeer: func(transport.Peer) {}, OnRefused: func(shard.NodeID, *transport.RefusedError) {},
-		Running: func(string, shard.NodeID, time.Duration) (uint64, bool) { return 0, false },
-		Dial: func(ctx context.Context, address string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "tcp", address)
-		},
-		DialOptions: []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}, BackoffMin: time.Millisecond})
+	cfg := transport.InsecureConfig(shard.ClusterID{1}, n.id, 1, n.engine.Gate())
+	cfg.Address, cfg.Addresses, cfg.BackoffMin = l.Addr().String(), g.address, time.Millisecond
+	t, err := transport.NewTCP(cfg)
 	if err != nil {
 		panic(err)
 	}

@@ -19,6 +19,7 @@ var Adapters = map[string]string{
 	"raftgroup/transport/tcp_accept.go":             "the TCP transport",
 	"raftgroup/transport/tcp_conn.go":               "the TCP transport",
 	"raftgroup/transport/tcp_copies.go":             "the TCP transport",
+	"raftgroup/transport/tcp_insecure.go":           "the TCP transport",
 	"raftgroup/transport/tcp_peer.go":               "the TCP transport",
 	"raftgroup/transport/tcp_refuse.go":             "the TCP transport",
 	"router/grpc.go":                                "the gRPC client connection",

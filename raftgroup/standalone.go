@@ -1,21 +1,22 @@
-package raftgrouptest
+package raftgroup
 
 import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/network/retry"
-	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/quarantine"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
-// Complete returns cfg with a stand-in for each missing part of the node around a host. The stand-ins describe an idle
-// node whose shards are small, whose spans are free and whose peers are near. Lost writes cause a panic.
+// Standalone completes cfg for a host that runs without the rest of a Kiloraft node, as in docs/examples/multiraft and
+// in tests. It fills each missing dependency with a stand-in. These describe an idle node whose shards are small and
+// whose peers are near. A store that has lost synced writes causes a panic.
 //
-// The caller sets Node, Env, Engine, Transport and NewMachine. Unless it also sets Nodes, no node supports another one,
-// so there are no leases and no group sleeps.
-func Complete(cfg raftgroup.Config) raftgroup.Config {
+// The caller sets Node, Incarnation, Env, Engine, Transport and NewMachine. Unless it also sets Nodes, no node supports
+// another one, so there are no leases and no group sleeps. The stand-ins take every span for free, so a caller whose
+// shards split or merge must set ReserveSpan, Covers and Pinned too.
+func Standalone(cfg Config) Config {
 	if cfg.ReserveSpan == nil {
 		cfg.ReserveSpan = func(*storage.ReplicaState) (func(), error) { return func() {}, nil }
 	}
@@ -50,7 +51,7 @@ func Complete(cfg raftgroup.Config) raftgroup.Config {
 		cfg.OnDatagram = func(shard.NodeID, []byte) {}
 	}
 	if cfg.OnForgotten == nil {
-		cfg.OnForgotten = func(e *raftgroup.ForgottenError) { panic(e) }
+		cfg.OnForgotten = func(e *ForgottenError) { panic(e) }
 	}
 	if cfg.RequestsSeen == nil {
 		cfg.RequestsSeen = func() uint64 { return 0 }
