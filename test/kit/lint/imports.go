@@ -53,6 +53,8 @@ func checkImport(importer string, f *File, path string) string {
 func checkOwnImport(importer, imported string) string {
 	source, target := folderOf(importer), folderOf(imported)
 	switch {
+	case importer == "docs/examples/multiraft" && floorOf(imported) >= 0 && floorOf(imported) <= floorOf("raftgroup"):
+		return "" // it teaches the core, and says that these packages are not stable
 	case source == "docs" && imported != "client" && imported != "server/embedded":
 		return "the examples import only client and server/embedded, which are the packages that users may rely on"
 	case floorOf(importer) < 0, isTestSupport(importer) && target == "test":
