@@ -100,7 +100,7 @@ func (v *kvView) count(ctx context.Context, keys keySpan, large bool) (int64, er
 		return 0, err
 	}
 	defer done()
-	local, rest := v.s.cfg.Closer.Count(keys.full(), v.at)
+	local, rest := v.s.cfg.LocalReader.Count(keys.full(), v.at)
 	if bytes.Compare(rest.Start, rest.End) >= 0 {
 		return int64(local), nil
 	}

@@ -1,7 +1,7 @@
 package etcdapi
 
 // This file chooses the revision that a range reads. The node's router sends a read at a revision to the node's own
-// replica if that is closed up to there (replica.Closer), and otherwise to the leader. If the client names the revision
+// replica if that is closed up to there (replica.LocalReader), and otherwise to the leader. If the client names the revision
 // of a get, the replica is closed first, because the other gets of a transaction will follow.
 //
 //	linearizable   the cluster's newest revision
@@ -96,7 +96,7 @@ type Compactions interface {
 // knownRevisions returns the revisions that the node has heard of. ok is false if these may lack a compaction that its
 // earlier process has acknowledged, or if the cluster may be a standby.
 func (s *kvService) knownRevisions(key []byte) (known client.Revisions, ok bool) {
-	own := s.cfg.Closer.OwnWrites()
+	own := s.cfg.LocalReader.OwnWrites()
 	ok = own.HasStart() && !s.standby.isPossible() // before Compacted, which is set first
 	return client.Revisions{Newest: s.local(spanOf(key, nil)).Newest, Compacted: s.cfg.Compactions.Compacted()}, ok
 }
@@ -191,7 +191,7 @@ func (s *kvService) serializableView(ctx context.Context, r *pb.RangeRequest, ke
 	case r.Revision > 0:
 		return kvView{s: s, at: client.Revision(r.Revision), keysOnly: !readsValues(r)}, local.Closed, nil
 	}
-	if !current && !s.cfg.Closer.OwnWrites().Covers(keys.full(), v.at) {
+	if !current && !s.cfg.LocalReader.OwnWrites().Covers(keys.full(), v.at) {
 		return kvView{}, 0, errNotLocal
 	}
 	return v, v.at, nil
@@ -221,7 +221,7 @@ func (s *kvService) local(keys keySpan) replica.LocalState {
 	if keys.kind == noKeys {
 		return replica.LocalState{Behind: true}
 	}
-	return s.cfg.Closer.Local(keys.full())
+	return s.cfg.LocalReader.State(keys.full())
 }
 
 // closeReplicas lets the node's replicas serve the rest of a range, as far as their leaders answer. It tries that once.
@@ -231,7 +231,7 @@ func (v *kvView) closeReplicas(ctx context.Context, keys keySpan) {
 	}
 	v.unclosed = false
 	closed := make(chan struct{})
-	v.s.cfg.Closer.Close(keys.full(), v.at, func() { close(closed) })
+	v.s.cfg.LocalReader.CloseUpTo(keys.full(), v.at, func() { close(closed) })
 	select {
 	case <-closed:
 	case <-ctx.Done(): // the next read fails

@@ -98,7 +98,7 @@ func (s leaseService) LeaseRevoke(ctx context.Context, q *pb.LeaseRevokeRequest)
 	if err != nil {
 		return nil, leaseRefusal(ctx, pb.Lease_LeaseRevoke_FullMethodName, q, err)
 	}
-	s.cfg.Closer.OwnWrites().AddAnyKey(revision)
+	s.cfg.LocalReader.OwnWrites().AddAnyKey(revision)
 	return &pb.LeaseRevokeResponse{Header: s.header(revision)}, nil
 }
 

@@ -60,7 +60,7 @@ func nodeConfigIn(t *testing.T, cluster *routertest.Cluster, c *client.Client) C
 		},
 
 		Gate:             gate,
-		Closer:           store.Closer(),
+		LocalReader:      store.LocalReader(),
 		Compactions:      store,
 		KnownRevision:    store.NewestRevision,
 		NewestRevision:   c.Revision,

@@ -89,8 +89,8 @@ type Config struct {
 	Compactions Compactions
 	// ShardMap tells how a transaction or a range is best sent.
 	ShardMap ShardMap
-	// Closer lets the node's own replicas serve reads.
-	Closer *replica.Closer
+	// LocalReader lets the node's own replicas serve reads.
+	LocalReader *replica.LocalReader
 	// RoundTrip is the time to the farthest node.
 	RoundTrip *retry.RoundTrip
 	// NewestRevision is a faster Client.Revision, which a standby refuses too.

@@ -67,7 +67,7 @@ type localState struct {
 }
 
 func (s *Server) openLocalState() (*localState, error) {
-	v, oldest, closed, err := s.cfg.Closer.OpenView()
+	v, oldest, closed, err := s.cfg.LocalReader.OpenView()
 	if err != nil {
 		return nil, errCannotAnswerAlone(err)
 	}
@@ -123,5 +123,5 @@ func (l *localState) eachLease(visit func(client.LeaseID, time.Duration) error) 
 
 // localRevision returns the newest revision that all of the node's replicas have, or 0. It does not wait for the disk.
 func (s *Server) localRevision() client.Revision {
-	return s.cfg.Closer.Local(shard.UserSpan()).Closed
+	return s.cfg.LocalReader.State(shard.UserSpan()).Closed
 }

@@ -76,7 +76,7 @@ func (s *watchStream) askNewest(purposes newestPurposes) {
 // closeAhead asks the watches for the newest revision that the node knows, while the oracle is asked. That is mostly
 // its answer, and the round then has nothing to wait for. No progress is sent before that answer.
 func (s *watchStream) closeAhead() {
-	known := s.cfg.Closer.Newest()
+	known := s.cfg.LocalReader.Newest()
 	for _, w := range s.watches { //order-free: watches are independent
 		if w.closed < known {
 			w.RequestProgressTo(known)

@@ -146,11 +146,11 @@ func (s *watchStream) holdStart(m *groupMember, keys keySpan) {
 // awaitWatchStart is router.Router.AwaitWatchStart, but tries the node's replicas first.
 func (s *Server) awaitWatchStart(o router.WatchStartOptions, done func(after client.Revision, err error)) {
 	newest := o.Revisions.Newest
-	if !s.cfg.Closer.Local(o.Span).Complete {
+	if !s.cfg.LocalReader.State(o.Span).Complete {
 		s.client.Router().AwaitWatchStart(o, done)
 		return
 	}
-	s.cfg.Closer.Close(o.Span, newest, func() {
+	s.cfg.LocalReader.CloseUpTo(o.Span, newest, func() {
 		if s.isClosedHere(o.Span, newest) {
 			done(newest, nil)
 			return
@@ -161,7 +161,7 @@ func (s *Server) awaitWatchStart(o router.WatchStartOptions, done func(after cli
 
 // isClosedHere reports whether the node's replicas have all writes of a span up to a revision.
 func (s *Server) isClosedHere(span shard.Span, revision client.Revision) bool {
-	local := s.cfg.Closer.Local(span)
+	local := s.cfg.LocalReader.State(span)
 	return local.Complete && local.Closed >= revision
 }
 

@@ -284,7 +284,7 @@ func TestProgressRequestAsksShardsAndOracleAtOnce(t *testing.T) {
 	x := newStreamTest(t)
 	oracle := make(chan client.Revision)
 	x.cfg.NewestRevision = func(context.Context) (client.Revision, error) { return <-oracle, nil }
-	known := x.cfg.Closer.Newest()
+	known := x.cfg.LocalReader.Newest()
 	x.known.Newest = known
 	w := x.watch(&pb.WatchCreateRequest{StartRevision: 1})
 	if x.askNewest(forRequest); w.wanted != known {

@@ -23,7 +23,7 @@ func (n *Node) receiveDatagram(source shard.NodeID, datagram []byte) {
 		return
 	}
 	if replica.IsCloseDatagram(datagram[0]) {
-		n.store.Closer().ReceiveDatagram(source, datagram)
+		n.store.ClosedRevisions().ReceiveDatagram(source, datagram)
 		return
 	}
 	switch datagram[0] {

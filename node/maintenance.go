@@ -24,7 +24,7 @@ const (
 	findInterval        = time.Second            // between questions to the addresses of --join
 	addressesInterval   = 5 * time.Second        // between reads of the nodes' records
 	supervisionInterval = 500 * time.Millisecond // between checks of who leads the meta shard
-	closeInterval       = 500 * time.Millisecond // between ticks of the store's closer
+	closeInterval       = 500 * time.Millisecond // between ticks of the tracker of closed revisions
 )
 
 // maintenance is what a node does by itself, periodically, on its own queue: it registers
@@ -108,7 +108,7 @@ func (n *Node) periodically(interval time.Duration, step func()) {
 }
 
 func (n *Node) closeReplicas() {
-	n.store.Closer().Tick()
+	n.store.ClosedRevisions().Tick()
 	n.periodically(closeInterval, n.closeReplicas)
 }
 

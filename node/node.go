@@ -500,7 +500,7 @@ func (n *Node) RoundTrip() *retry.RoundTrip { return &n.roundTrip }
 
 // localReplica is router.Config.LocalReplica. Nothing reads at a revision before n.store is set.
 func (n *Node) localReplica(key []byte, reverse bool, at shard.Revision) (shard.ReplicaID, *shard.Descriptor) {
-	return n.store.Closer().Serving(key, reverse, at)
+	return n.store.LocalReader().Serving(key, reverse, at)
 }
 
 // Router returns the node's own router to the cluster.

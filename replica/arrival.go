@@ -1,5 +1,10 @@
 package replica
 
+import (
+	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
 // # The simple case
 //
 // A batch asks for its revisions, and a roll call confirms the oracle afterwards (package revision). That takes as long
@@ -22,21 +27,16 @@ package replica
 //
 // The oracle may have been deposed since the arrival, and its successor has allocated larger revisions. To clients that
 // looks like a write that got its revision on arrival, and was slow. But a leader waits for such a write before it
-// closes its shard, and it has not waited for this one. So the revision must be above all closures (revision_floor.go).
+// closes its shard, and it has not waited for this one. So the revision must be above all closed revisions (revision_floor.go).
 // Where the node does not know them, the write needs a later arrival: once the oracle is confirmed for a moment after a
-// closure, its next revision is above that closure.
+// revision was closed, its next revision is above that one.
 //
 // A write may still get a revision below the start of a watch that began after it, as a slow write may.
-
-import (
-	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
-	"github.com/kiloraft/kiloraft/shard"
-)
 
 // arrive notes the arrival of a write that its leader has admitted.
 func (w *write) arrive(q *shard.Request, st *Stream) {
 	var voucher shard.Voucher
-	// A voucher may be older than a closure of an earlier leader.
+	// A voucher may be older than a revision that an earlier leader has closed.
 	if st != nil && st.trusted && w.r.isInformed() {
 		voucher = shard.Voucher{Node: q.VoucherNode, Epoch: q.VoucherEpoch}
 	}

@@ -85,7 +85,7 @@ type Config struct {
 	ScanPool    env.Queue // another one, for pages of scans and counts, and batches that read ranges
 	// MaintenancePool is a third one, for garbage collection, digests and other background work.
 	MaintenancePool env.Queue
-	// Vouch is called before a leader on another node is asked for a closure (rollcall.Caller.Vouch).
+	// Vouch is called before a leader on another node is asked to close a revision (rollcall.Caller.Vouch).
 	Vouch func(node shard.NodeID)
 	// LeasesKnownAlive reports whether all of some leases are known to have been alive at or after the allocation of a
 	// revision. Then Leases is not asked.
@@ -112,7 +112,7 @@ type Config struct {
 	Logger        *slog.Logger // default: none
 	// RoundTrip extends timeouts, and lets batches of writes overlap if it is long.
 	RoundTrip *retry.RoundTrip
-	// SendDatagram reaches Closer.ReceiveDatagram on another node, and does not keep the datagram.
+	// SendDatagram reaches Store.ClosedRevisions on another node, and does not keep the datagram.
 	SendDatagram func(target shard.NodeID, datagram []byte) bool
 	// RoutedRevision returns the newest revision that the node's router has received.
 	RoutedRevision func() shard.Revision

@@ -41,7 +41,7 @@ func (c *CountConfig) buildVisitsMax() int { return 32 * c.SegmentKeys }
 // so nothing is lost but the time of one walk.
 type countState struct {
 	index atomic.Pointer[keycount.Index] // nil if there is none; stored on the group's turn
-	whole atomic.Pointer[wholeCount]     // nil if there is none (closer_count.go)
+	whole atomic.Pointer[wholeCount]     // nil if there is none (local_read.go)
 
 	// Guarded by countBuilder.mu:
 	priority     buildPriority

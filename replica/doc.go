@@ -53,10 +53,10 @@
 // has everything that can be read at R, and serves the read without asking other replicas, whether
 // it leads or not. If its last revision is below R, the leader waits for its own writes that may
 // have a revision up to R, and then serves the read like one of the latest state
-// (read_at_revision.go). A follower serves it if its leader has closed it up to R (closure.go),
-// which the node's [Closer] asks for. A read for the nearest replica waits for that (closer_read.go), and any other
-// gets a NotLeaderError. A transaction that goes from shard to shard waits only a few times (closer_ahead.go).
-// Closed replicas also count keys together, without a request (closer_count.go).
+// (read_at_revision.go). A follower serves it if its leader has closed it up to R (package closed).
+// A read for the nearest replica waits for that (closed_revision.go), and any other
+// gets a NotLeaderError. A transaction that goes from shard to shard waits only a few times.
+// Closed replicas also count keys together, without a request (local_read.go).
 // No read writes to the log.
 // A stale read takes the newest revision that is closed, if that is recent (read_stale.go).
 //
@@ -146,6 +146,7 @@
 //	splitkey               finds the keys at which a shard should be split
 //	traffic                measures the reads and writes that the replicas serve
 //	usage                  computes the keys and bytes of prefixes
+//	internal/closed        tracks the closed revisions, up to which followers serve reads
 //	internal/feed          sends events to the clients that watch them
 //	internal/keycount      counts keys without reading them
 //	internal/maintenance   collects garbage, tracks sizes and checks consistency

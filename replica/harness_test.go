@@ -438,7 +438,7 @@ func (h *testStore) addShard(id shard.ID, start, end string) (*Replica, *fakeGro
 	}
 	r, g := h.addReplica(id, s)
 	g.lead(term)
-	h.store.takeOvers.inform(h.store.takeOvers.last.Load()) // as after the closer's next tick
+	h.store.takeOvers.inform(h.store.takeOvers.last.Load()) // as after the next tick of the closed.Tracker
 	return r, g
 }
 

@@ -42,8 +42,8 @@ func (s valueReplicas) KeepsUp(id shard.ID) bool {
 	if l.Node == 0 || l.Node == s.cfg.Node || r.applied.Load() < r.awaitedValues.index.Load() {
 		return false
 	}
-	required, known := s.closer.freshness.required(s.cfg.Env.Now())
-	return known && !s.closer.lags(d.Span, required)
+	required, known := s.closed.Required()
+	return known && !s.local.lags(d.Span, required)
 }
 
 func (s valueReplicas) Await(p localvalues.Position, revision shard.Revision) localvalues.Progress {
@@ -51,7 +51,7 @@ func (s valueReplicas) Await(p localvalues.Position, revision shard.Revision) lo
 	if r == nil {
 		return localvalues.Unusable
 	}
-	if r.applied.Load() >= p.Index || r.closedUpTo(d) >= revision {
+	if r.applied.Load() >= p.Index || r.closed.UpTo(d) >= revision {
 		return localvalues.Reached
 	}
 	r.awaitedValues.notify.Store(true)

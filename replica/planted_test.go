@@ -110,7 +110,6 @@ func TestPlantedBugsFailTheirTests(t *testing.T) {
 		{Bug: planted.LeasedKeyFree, Test: TestNeighbourOfLeasedKey},
 
 		{Bug: planted.ClosedDuringAllocation, Test: TestCloseWaitsForOwnWrites},
-		{Bug: planted.BusyReplicaForgotten, Test: TestBusyReplicasKeepTheirAge},
 		{Bug: planted.LeaseAtStart, Test: TestLeaseEndsDuringTheAllocation},
 		{Bug: planted.BlindDelete, Test: TestDeleteLeased},
 

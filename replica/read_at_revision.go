@@ -50,18 +50,18 @@ import (
 //
 // The leader could propose an entry that makes R the shard's last revision. Writes with smaller
 // revisions that follow it in the log are then refused. But every read would cost a write in every
-// shard that it touches. Instead the leader tells its followers what it has found out (closure.go). A follower
-// that has not been told asks for it (closer_read.go), or passes the reader on to the leader.
+// shard that it touches. Instead the leader tells its followers what it has found out (package closed). A follower
+// that has not been told asks for it (closed_revision.go), or passes the reader on to the leader.
 
 // readAtRevision carries out a read at a given revision.
 func (rd *read) readAtRevision() {
 	r := rd.r
 	switch rev := rd.command.Revision; {
-	case rd.coveredBy(r.knownUpTo(rd.epochVersion)):
-		r.store.closer.ahead.noteServed(r, rev)
+	case rd.coveredBy(r.closed.KnownUpTo(rd.epochVersion)):
+		r.store.closed.NoteServed(&r.closed, rev)
 		r.store.reads.add(rd)
-	case !r.leadership.Load().Leading && rd.command.Stale && !rd.awaitedClosure:
-		rd.awaitClosure()
+	case !r.leadership.Load().Leading && rd.command.Stale && !rd.awaitedClosed:
+		rd.awaitClosed()
 	case !r.leadership.Load().Leading:
 		rd.fail(r.notLeader())
 	case rev <= r.store.NewestRevision():
@@ -104,7 +104,7 @@ func (s *Store) ReadStale(key []byte, done func(row shard.Row, at shard.Revision
 		return
 	}
 	d := r.descriptor.Load()
-	c.Revision = r.closedUpTo(d)
+	c.Revision = r.closed.UpTo(d)
 	target := shard.Target{Shard: r.shardID, EpochVersion: d.Epoch.Version, Replica: r.replicaID}
 	s.Execute(shard.Request{Target: target, Command: shard.AppendCommand(nil, &c)}, func(p shard.Response) {
 		res := p.Result.Clone()

@@ -2,15 +2,17 @@ package replica
 
 import (
 	"testing"
-	"time"
 
 	"github.com/kiloraft/kiloraft/raftgroup"
+	"github.com/kiloraft/kiloraft/replica/internal/closed"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
 func TestWhichReplicasLag(t *testing.T) {
-	c := newCloserTest(t)
-	lags := func(rejoining bool) bool { return c.store.closer.lags(shard.UserSpan(), requirement{9, rejoining}) }
+	c := newClosedTest(t)
+	lags := func(rejoining bool) bool {
+		return c.store.local.lags(shard.UserSpan(), closed.Requirement{Revision: 9, Rejoining: rejoining})
+	}
 	c.g.follow()
 	if !lags(false) {
 		t.Error("a follower below the revision does not lag")
@@ -23,33 +25,4 @@ func TestWhichReplicasLag(t *testing.T) {
 	if lags(false) || !lags(true) {
 		t.Error("a replica without a leader must lag only while its node rejoins")
 	}
-}
-
-func TestRequiredRevision(t *testing.T) {
-	var f freshness
-	var now time.Duration
-	run := func(ticks int, answered bool) {
-		for range ticks {
-			now += tickInterval
-			f.tick(now, staleAgeMax)
-			if answered {
-				f.add(newestSample{now, shard.Revision(now / tickInterval)})
-			}
-		}
-	}
-	expect := func(when string, want requirement, wantKnown bool) {
-		t.Helper()
-		if got, known := f.required(now); got != want || known != wantKnown {
-			t.Errorf("%s: %+v, %t", when, got, known)
-		}
-	}
-	expect("at the start", requirement{}, false)
-	run(20, true)
-	expect("in contact", requirement{revision: 16}, true)
-	now += 20 * tickInterval
-	expect("after a pause", requirement{}, false)
-	run(8, true)
-	expect("soon after it", requirement{44, true}, true)
-	run(cutOffTicks, false)
-	expect("cut off", requirement{}, true)
 }

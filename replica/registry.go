@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/kiloraft/kiloraft/replica/internal/closed"
 	"github.com/kiloraft/kiloraft/replica/internal/maintenance"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -35,6 +36,7 @@ type sortedReplicas struct {
 	changes  uint64
 	list     []*Replica             // in order of shard ID
 	trackers []*maintenance.Tracker // of list
+	closed   []*closed.Replica      // of list
 }
 
 type indexEntry struct {
@@ -93,9 +95,9 @@ func (g *registry) inOrder() *sortedReplicas {
 		p.mu.RUnlock()
 	}
 	slices.SortFunc(all, func(a, b *Replica) int { return cmp.Compare(a.shardID, b.shardID) })
-	s := &sortedReplicas{changes, all, make([]*maintenance.Tracker, len(all))}
+	s := &sortedReplicas{changes, all, make([]*maintenance.Tracker, len(all)), make([]*closed.Replica, len(all))}
 	for i, r := range all {
-		s.trackers[i] = r.tracker
+		s.trackers[i], s.closed[i] = r.tracker, &r.closed
 	}
 	g.sorted.Store(s)
 	return s

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/raftgroup"
+	"github.com/kiloraft/kiloraft/replica/internal/closed"
 	"github.com/kiloraft/kiloraft/replica/internal/maintenance"
 	"github.com/kiloraft/kiloraft/replica/localvalues"
 	"github.com/kiloraft/kiloraft/replica/machine"
@@ -48,17 +49,8 @@ type Replica struct {
 	roleMode     atomic.Uint32                 // a role.Mode
 	parts        atomic.Pointer[[]*shard.Part] // nil if there are none
 
-	applied atomic.Uint64           // index of the published state
-	closure atomic.Pointer[closure] // nil if it has never had one
-	// closureButParts is like closure, but holds only for the keys that no part of the replica holds.
-	closureButParts atomic.Pointer[closure]
-	closing         *closing      // nil unless it has asked for one; owned by the closer's queue
-	awaitsApply     atomic.Bool   // closing has closures that are not applied yet
-	closedAhead     atomic.Uint64 // the revision for which it was last closed ahead; 0 once a read has gained by that
-	// See Closer.keep. The closer's queue owns the last two.
-	excusedUpTo  atomic.Uint64  // a revision up to which the leader would not close it
-	lastClosed   shard.Revision // by the leader's last answer
-	lastClosedAt time.Duration  // of the first answer with that revision
+	applied atomic.Uint64 // index of the published state
+	closed  closed.Replica
 
 	publishedMu sync.Mutex
 	published   storage.ReplicaState
@@ -90,6 +82,7 @@ func (s *Store) newReplica(g group, id shard.ID, replicaID shard.ReplicaID, stat
 	r.recent.Clear()
 	r.leadership.Store(&raftgroup.Leadership{})
 	r.allocator.init(r)
+	r.closed.Init(closedSource{r}, id, replicaID)
 	r.blocked.r, r.resolver.r = r, r
 	r.tracker = s.maintenance.NewTracker(maintainedReplica{r}, id, replicaID)
 	if state != nil {

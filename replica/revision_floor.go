@@ -19,7 +19,7 @@ import (
 //     call, which fails.
 //   - The node may not know how far an earlier leader, or that of a merged neighbour, has closed the keys. So after it
 //     has taken them over, it accepts no voucher until it is informed: it has learned the newest revision from a
-//     confirmed oracle (Closer.askOracle).
+//     confirmed oracle (closedNode.AskOracle).
 //   - Nor does it know how far other nodes have closed their shards. So unless informed leaders on this node have all
 //     parts of a transaction, that needs a roll call once the parts exist.
 //
@@ -27,7 +27,7 @@ import (
 // there.
 
 // assertKnown panics unless the node knows a revision up to which this leader closes its shard. It is called where a
-// closure is published, and before the leader waits for its writes: those that it does not wait for rely on the floor.
+// closed revision is published, and before the leader waits for its writes: those that it does not wait for rely on the floor.
 // No write has InitialRevision, so nobody needs to know that.
 func (r *Replica) assertKnown(closed shard.Revision) {
 	if known := r.store.NewestRevision(); closed > max(known, shard.InitialRevision) {
@@ -42,7 +42,7 @@ type takeOvers struct {
 	informed atomic.Uint64
 }
 
-// inform is called on the closer's queue, when the node knows a revision that was the newest after a takeover.
+// inform is called on the queue of the closed.Tracker, when the node knows a revision that was the newest after a takeover.
 func (t *takeOvers) inform(takeOver uint64) { t.informed.Store(max(t.informed.Load(), takeOver)) }
 
 // noteTakeOver is called before the leader admits writes in its new term or span.

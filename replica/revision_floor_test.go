@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kiloraft/kiloraft/replica/internal/closed"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -15,8 +16,10 @@ func (forgetfulRevisions) NewestKnown() shard.Revision { return 0 }
 
 func TestLeaderClosesOnlyRevisionsThatItsNodeKnows(t *testing.T) {
 	for name, closeUpTo := range map[string]func(w *idleWatch, r *Replica, revision shard.Revision){
-		"closure": func(_ *idleWatch, r *Replica, revision shard.Revision) { r.makeClosure(revision, func(closure) {}) },
-		"watch":   func(_ *idleWatch, r *Replica, revision shard.Revision) { r.source.Load().CloseUpTo(revision) },
+		"question": func(_ *idleWatch, r *Replica, revision shard.Revision) {
+			closedSource{r}.CloseUpTo(revision, func(closed.Revision) {})
+		},
+		"watch": func(_ *idleWatch, r *Replica, revision shard.Revision) { r.source.Load().CloseUpTo(revision) },
 		"last write": func(_ *idleWatch, r *Replica, revision shard.Revision) {
 			r.machine.State().LastRevision = revision
 			r.updateFeed()

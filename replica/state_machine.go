@@ -298,7 +298,7 @@ func (r *Replica) publish() {
 		r.store.written.Store(true)
 	}
 	r.applied.Store(s.Applied)
-	r.store.closer.published(r)
+	r.store.closed.Published(&r.closed)
 	r.notifyWatches()
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/internal/require"
 	"github.com/kiloraft/kiloraft/raftgroup"
+	"github.com/kiloraft/kiloraft/replica/internal/closed"
 	"github.com/kiloraft/kiloraft/replica/internal/feed"
 	"github.com/kiloraft/kiloraft/replica/internal/maintenance"
 	"github.com/kiloraft/kiloraft/replica/localvalues"
@@ -29,7 +30,8 @@ type Store struct {
 	compacted     atomic.Uint64 // see AddCompaction
 	written       atomic.Bool   // a replica has had a write
 	takeOvers     takeOvers
-	closer        Closer
+	closed        *closed.Tracker
+	local         LocalReader
 	sessions      sessions
 	reads         readQueue
 	rows          rowCache
@@ -86,8 +88,7 @@ func NewStore(cfg Config) *Store {
 	s.slow.init(&cfg)
 	s.transactions.init(s)
 	s.sweeper.store = s
-	s.closer = Closer{store: s, queue: cfg.Env.NewQueue("replica/closer"),
-		record: closureRecord{engine: cfg.Engine, diskPool: cfg.DiskPool}}
+	s.closed, s.local.store = s.newClosedTracker(), s
 	s.disks.store = s
 	cfg.Quarantine.Observe(s.replicas.quarantineChanged)
 	s.feeds = s.newHub()

@@ -1,5 +1,17 @@
 package replica
 
+import (
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
 // # The simple case
 //
 // Each shard of a transaction keeps a part, and so logs a prepare and a resolve (transaction.go).
@@ -45,22 +57,10 @@ package replica
 //     batch then overlaps the decisions. So a write usually waits for a validation or a replication, and not for both.
 //   - A validation waits for no write and no part, because such waits would form chains and circles across shards. It
 //     is refused if one of its keys may still be written below R (written_keys.go).
-//   - After a refusal, an error or Closer.patience, the transaction gives up R and prepares these shards after all. So
+//   - After a refusal, an error or closed.Tracker.Patience, the transaction gives up R and prepares these shards after all. So
 //     it does if resolves make its revision stale twice. A shard that was late, or had a wide range to read, is
 //     prepared by all transactions of the node for a while (lateShards).
 //   - Between sites nothing is validated, because batches follow each other there within a fraction of a round trip.
-
-import (
-	"errors"
-	"slices"
-	"sync"
-	"sync/atomic"
-
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/env"
-	"github.com/kiloraft/kiloraft/raftgroup/rollcall"
-	"github.com/kiloraft/kiloraft/shard"
-)
 
 // chooseValidated notes the shares that get no part. An attempt after a conflict holds all its keys, so that it cannot
 // starve.
@@ -140,7 +140,7 @@ func (a *revisionAllocator) validate() {
 	}
 	a.confirmOracle(func(confirmed bool) { v.answered(func() { v.confirmed = confirmed }) })
 	v.update(func() {
-		v.timer = s.cfg.Env.AfterFunc(s.closer.patience(), s.timerQueue, func() { v.update(func() { v.missing = 0 }) })
+		v.timer = s.cfg.Env.AfterFunc(s.closed.Patience(), s.timerQueue, func() { v.update(func() { v.missing = 0 }) })
 	})
 }
 
@@ -157,7 +157,7 @@ func (s *Store) sendValidation(c *shard.Command, vouched *[]shard.NodeID, done f
 			s.cfg.Vouch(l.Node)
 		}
 	}
-	s.cfg.Shards.Do(*c, 2*s.closer.patience(), done)
+	s.cfg.Shards.Do(*c, 2*s.closed.Patience(), done)
 }
 
 // confirmOracle finds out whether the oracle had no successor when it allocated the revisions of batch.

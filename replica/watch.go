@@ -138,9 +138,9 @@ func (x *feedSource) Start(f *feed.Feed) {
 			x.Stop()
 			return
 		}
-		// In a quiet cluster the closure spares the first question. One from an earlier leader may be above what this
-		// node knows (revision_floor.go).
-		x.confirmed = min(x.r.closureRevision(x.target.EpochVersion), x.r.store.NewestRevision())
+		// In a quiet cluster the closed revision spares the first question. One from an earlier leader may be above
+		// what this node knows (revision_floor.go).
+		x.confirmed = min(x.r.closed.ByLeader(x.target.EpochVersion), x.r.store.NewestRevision())
 		x.publish()
 	}, f.End)
 }

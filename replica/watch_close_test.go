@@ -86,11 +86,11 @@ func TestIdleShardIsClosedWithoutATurnOrTheOracle(t *testing.T) {
 	}
 }
 
-// As a follower the replica has got a closure at revision 20. It leads now, and its node knows only revision 9.
-func TestNewFeedBeginsWithTheKnownPartOfAnEarlierClosure(t *testing.T) {
+// As a follower the replica was closed up to revision 20. It leads now, and its node knows only revision 9.
+func TestNewFeedBeginsWithTheKnownPartOfAnEarlierClosedRevision(t *testing.T) {
 	h := newTransactionTest(t)
 	h.store.learnRevision(9)
-	h.groups[0].replica().closure.Store(&closure{revision: 20, epochVersion: target(7).EpochVersion})
+	h.groups[0].replica().closed.Keep(closedAt(20, 0))
 	var closed shard.Revision
 	watch := shard.Command{Kind: shard.KindWatch, Start: []byte("\x02b"), End: []byte("\x02f"), Revision: 9,
 		Watch: shard.WatchConfirmsStart, Bytes: shard.WatchCreditMax}

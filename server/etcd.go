@@ -52,7 +52,7 @@ func (s *server) etcdConfig() etcdapi.Config {
 		SpansShards:   s.spansShards,
 		ShardMap:      s.node.Store(),
 		Compactions:   s.node.Store(),
-		Closer:        s.node.Store().Closer(),
+		LocalReader:   s.node.Store().LocalReader(),
 		RoundTrip:     s.node.RoundTrip(),
 		Partitioned:   s.node.Partitioned,
 		QuotaBytes:    s.quotaBytes,

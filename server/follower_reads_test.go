@@ -90,12 +90,12 @@ func TestReadsWithoutAMajority(t *testing.T) {
 	}
 	last := revisions[2]
 	// A range alone does not show it: leaders serve the shards whose replicas are late.
-	closer := (<-nodes[0]).Store().Closer()
+	reader := (<-nodes[0]).Store().LocalReader()
 	clustertest.Eventually(t, "the first node has caught up with each shard", func() error {
 		if got, err := kv.Range(ctx, allKeys(true)); err != nil || got.Count != 3 {
 			return fmt.Errorf("%v, %v", got, err)
 		}
-		if local := closer.Local(shard.UserSpan()); !local.Complete || int64(local.Closed) < last {
+		if local := reader.State(shard.UserSpan()); !local.Complete || int64(local.Closed) < last {
 			return fmt.Errorf("%+v", local)
 		}
 		return nil

@@ -457,7 +457,7 @@ var pendingBugs = map[planted.Bug]string{
 	planted.OwedAnswerIgnored:           leaseTests,
 	planted.LastEntryWaits:              leaseTests,
 	planted.RoundCommitsUnheld:          leaseTests,
-	planted.BusyReplicaForgotten:        "it needs 500 replicas; replica's tests cover it",
+	planted.BusyReplicaForgotten:        "it needs 500 replicas; the tests of package closed cover it",
 	planted.ClockStopsInPause:           leaseTests,
 	planted.EpochsNumberedAnew:          leaseTests,
 	planted.EarlierIncarnationHeard:     leaseTests,

@@ -102,7 +102,7 @@ func ownTransactions(s *Script) {
 	n := s.Leader(s.run.cluster.shardOf(w.keys[0]))
 	transactionOf(w.keys[0], w.keys[3])(w.clients[0], func() { over = true })
 	s.Until("the transaction returns", func() bool { return over })
-	own, revision := n.store().Closer().OwnWrites(), n.store().NewestRevision()
+	own, revision := n.store().LocalReader().OwnWrites(), n.store().NewestRevision()
 	other := shard.Span{Start: w.keys[3], End: shard.UserSpan().End}
 	s.Require(own.Covers(other, revision) && !own.Covers(other, revision-1), "the transaction is forgotten")
 }

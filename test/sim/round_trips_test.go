@@ -268,7 +268,7 @@ func (d *distant) rangeAt(n *Node, serializable bool) operation {
 			})
 		}
 		if serializable {
-			read(n.store().Closer().Local(shard.UserSpan()).Newest)
+			read(n.store().LocalReader().State(shard.UserSpan()).Newest)
 			return
 		}
 		wc.core.Do(shard.Command{Kind: shard.KindAllocate}, 0, func(res shard.Result, _ error) { read(res.Revision) })
@@ -311,7 +311,7 @@ func TestRoundTripsOfReadsAtRest(t *testing.T) {
 		d.count(home, putOf(d.key(1)))
 		d.Sleep(1500 * ms)
 		newest := d.run.workload.observed.newestRevision()
-		local := func() replica.LocalState { return away.store().Closer().Local(shard.UserSpan()) }
+		local := func() replica.LocalState { return away.store().LocalReader().State(shard.UserSpan()) }
 		d.Require(local().Closed == newest && local().Complete, "at revision %d: %+v", newest, local())
 		d.Until("no entry is on its way", func() bool { return !local().Behind })
 		d.expect("a range", away, 2.2, d.rangeAt(away, false))

@@ -109,7 +109,7 @@ func (x *damage) requireWithheld(n *Node) {
 	})
 	r, _ := x.replica(n, x.id())
 	state, _ := r.State()
-	local, _ := n.store().Closer().Serving(x.key, false, state.LastRevision)
+	local, _ := n.store().LocalReader().Serving(x.key, false, state.LastRevision)
 	x.Require(local == 0, "%s serves damaged data to its own router", n.Name)
 	get := shard.Command{Kind: shard.KindGet, Key: x.key, Revision: state.LastRevision, AnyReplica: true}
 	target := shard.Target{Shard: x.id(), Replica: r.Self(), EpochVersion: state.Descriptor.Epoch.Version}

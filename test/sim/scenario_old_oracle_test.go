@@ -350,7 +350,7 @@ func (o *oldOracle) watchAndWrite() {
 func (o *oldOracle) readAsEtcd() {
 	wc, own := o.clientAt(o.old), o.cluster.descriptorOf(o.watchedKey(ownShard)).Span
 	wc.get([]byte(o.earlier.Key), time.Second, func(error) {
-		wc.closeAndScan(o.old, own, o.old.store().Closer().Local(own).Newest, func(error) {})
+		wc.closeAndScan(o.old, own, o.old.store().LocalReader().State(own).Newest, func(error) {})
 	})
 }
 

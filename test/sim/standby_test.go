@@ -195,11 +195,11 @@ func standbyWithALaggingNode(x *clusterPair) {
 	if leader, _ := c.leaderOf(shard.MetaID); leader == lagging {
 		lagging = c.nodes[1]
 	}
-	x.Until("the node is closed", func() bool { return lagging.store().Closer().Local(all).Closed >= last })
+	x.Until("the node is closed", func() bool { return lagging.store().LocalReader().State(all).Closed >= last })
 	c.stallTransport(c.linksTo(lagging), scriptTimeout)
 	x.promote()
 	written := x.source.workload.observed.newestRevision()
-	x.Require(lagging.store().Closer().Local(all).Closed == last && written > last, "the node does not lag")
+	x.Require(lagging.store().LocalReader().State(all).Closed == last && written > last, "the node does not lag")
 	for _, n := range c.nodes {
 		var err error
 		answered := false

@@ -34,7 +34,7 @@ func (wc *workloadClient) readAtFollower(key []byte, timeout time.Duration, then
 		return
 	case !n.Serving():
 	case kind == 9:
-		wc.workload.clientAt(n).getNearby(key, n.store().Closer().Local(rest).Newest, timeout, func() {})
+		wc.workload.clientAt(n).getNearby(key, n.store().LocalReader().State(rest).Newest, timeout, func() {})
 	case kind == 3:
 		future := shard.Command{Kind: shard.KindGet, Key: key, Revision: shard.MaxRevision}
 		n.node.Router().Do(future, timeout, func(_ shard.Result, err error) {
@@ -44,7 +44,7 @@ func (wc *workloadClient) readAtFollower(key []byte, timeout time.Duration, then
 		})
 	case kind == 4:
 		wc.workload.serializableAlone(n, rest)
-		wc.scanThrough(n, rest, n.store().Closer().Local(rest).Closed, func(error) {})
+		wc.scanThrough(n, rest, n.store().LocalReader().State(rest).Closed, func(error) {})
 	case kind == 5:
 		own := wc.workload.clientAt(n)
 		value := wc.workload.value(own.id)
@@ -56,7 +56,7 @@ func (wc *workloadClient) readAtFollower(key []byte, timeout time.Duration, then
 			}
 		}))
 	default:
-		wc.closeAndScan(n, rest, n.store().Closer().Local(rest).Newest, func(error) {})
+		wc.closeAndScan(n, rest, n.store().LocalReader().State(rest).Newest, func(error) {})
 	}
 	then() // the node may crash before it has the answer
 }
@@ -78,12 +78,12 @@ func (w *Workload) clientAt(n *Node) *workloadClient {
 // serializableAlone checks both revisions that etcd's API may choose for a serializable read without the oracle. It
 // returns the one that needs no leaders either, or 0 if the read would wait.
 func (w *Workload) serializableAlone(n *Node, span shard.Span) shard.Revision {
-	closer := n.store().Closer()
-	local := closer.Local(span)
+	reader := n.store().LocalReader()
+	local := reader.State(span)
 	if local.Complete && !local.Behind {
 		w.checkSerializable(n, span, local.Newest)
 	}
-	if !local.Complete || !closer.OwnWrites().Covers(span, local.Closed) {
+	if !local.Complete || !reader.OwnWrites().Covers(span, local.Closed) {
 		return 0
 	}
 	w.checkSerializable(n, span, local.Closed)
@@ -152,7 +152,7 @@ func (wc *workloadClient) scanStale(span shard.Span, timeout time.Duration, then
 
 // closeAndScan reads a span as a node does for a client of etcd. done is not called if the node crashes.
 func (wc *workloadClient) closeAndScan(n *Node, span shard.Span, at shard.Revision, done func(error)) {
-	n.store().Closer().Close(span, at, func() { wc.scanThrough(n, span, at, done) })
+	n.store().LocalReader().CloseUpTo(span, at, func() { wc.scanThrough(n, span, at, done) })
 }
 
 // scanThrough reads one page after the other through a node's own router. It reads nothing at revision 0.

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/quarantine"
 	"github.com/kiloraft/kiloraft/storage"
@@ -14,7 +15,7 @@ func TestViewWithoutAMajority(t *testing.T) {
 	var h *testStore
 	var meta, idle, busy *Replica
 	split := func(recorded shard.Revision) {
-		idle.closure.Store(nil)
+		idle.descriptor.Load().Epoch.Version++
 		b := h.engine.NewBatch()
 		b.PutClosedRevision(storage.ClosedRevision{Revision: recorded})
 		if err := h.engine.Commit(b); err != nil {
@@ -45,11 +46,11 @@ func TestViewWithoutAMajority(t *testing.T) {
 		idle, _ = h.addShard(2, "\x02", "\x02m")
 		busy, _ = h.addShard(3, "\x02m", "\x03")
 		idle.lastRevision.Store(5)
-		idle.closure.Store(&closure{revision: 20, epochVersion: 2})
+		idle.closed.Keep(closedAt(20, 0))
 		busy.lastRevision.Store(30)
-		busy.closure.Store(&closure{revision: 10, epochVersion: 2})
+		busy.closed.Keep(closedAt(10, 0))
 		c.change()
-		v, _, closed, err := h.store.Closer().OpenView()
+		v, _, closed, err := h.store.LocalReader().OpenView()
 		if err == nil {
 			err = v.Close()
 		}
@@ -59,15 +60,20 @@ func TestViewWithoutAMajority(t *testing.T) {
 	}
 }
 
+// silentRouter never answers.
+type silentRouter struct{}
+
+func (silentRouter) DoWith(shard.Command, router.Options, func(shard.Result, error)) (cancel func()) {
+	return func() {}
+}
+
 func TestRecordSyncsTheOnlyReplica(t *testing.T) {
-	h, r, g := newTestShard(t)
+	h, r, g := newTestShard(t, func(cfg *Config) { cfg.Router = silentRouter{} })
 	h.write(g, "\x02k", "v")
 	d := r.descriptor.Load()
 	d.Replicas = append(d.Replicas, shard.Replica{ID: 2, Node: 2, Role: shard.Voter})
-	r.closure.Store(&closure{revision: 1000, epochVersion: 2})
-	if err := h.store.closer.record.update(h.store.replicas.all()); err != nil {
-		t.Fatal(err)
-	}
+	r.closed.Keep(closedAt(1000, 0))
+	h.store.closed.Tick()
 	h.env.Drain()
 	if got, err := h.engine.ClosedRevision(); got.Revision != 1000 {
 		t.Errorf("the record is %+v, %v", got, err)

@@ -22,8 +22,8 @@ var countedSpan = shard.Span{Start: []byte("\x02b"), End: []byte("\x02z")}
 
 // close returns the newest revision, up to which it has closed the replicas that allow it.
 func (h localCountTest) close() shard.Revision {
-	newest := h.store.Closer().Newest()
-	h.store.Closer().Close(countedSpan, newest, func() {})
+	newest := h.store.LocalReader().Newest()
+	h.store.LocalReader().CloseUpTo(countedSpan, newest, func() {})
 	h.env.Drain()
 	return newest
 }
@@ -31,7 +31,7 @@ func (h localCountTest) close() shard.Revision {
 func (h localCountTest) expectCount(span shard.Span, at shard.Revision, keys, walked uint64, rest string) {
 	h.t.Helper()
 	before := h.store.Stats().KeysWalked
-	got, left := h.store.Closer().Count(span, at)
+	got, left := h.store.LocalReader().Count(span, at)
 	if n := h.store.Stats().KeysWalked - before; got != keys || n != walked || string(left.Start[1:]) != rest {
 		h.t.Errorf("at %d: %d keys before %q after a walk of %d; want %d before %q after %d",
 			at, got, left.Start[1:], n, keys, rest, walked)

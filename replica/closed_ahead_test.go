@@ -6,17 +6,17 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/network/retry"
-	"github.com/kiloraft/kiloraft/raftgroup"
+	"github.com/kiloraft/kiloraft/replica/internal/closed"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
 // aheadTest has followers of further shards, whose leader is a round trip away.
-type aheadTest struct{ *closerTest }
+type aheadTest struct{ *closedTest }
 
 func newAheadTest(t *testing.T, shards int, roundTrip time.Duration) aheadTest {
-	c := aheadTest{newFollowerTest(t)}
-	c.store.cfg.RoundTrip = new(retry.RoundTrip)
-	c.store.cfg.RoundTrip.Set(roundTrip)
+	trip := new(retry.RoundTrip)
+	trip.Set(roundTrip)
+	c := aheadTest{newFollowerTest(t, func(cfg *Config) { cfg.RoundTrip = trip })}
 	for i := range shards {
 		_, g := c.addShard(shard.ID(1000+i), c.key(i), c.key(i+1))
 		g.follow()
@@ -37,9 +37,9 @@ func (c aheadTest) transact(revision shard.Revision, first, shards int) (roundTr
 			roundTrips++
 		}
 		for _, m := range c.sent {
-			r, _ := c.store.replicas.get(m.shard)
-			made := closure{revision, r.descriptor.Load().Epoch.Version, raftgroup.Position{Index: r.applied.Load(), Term: term}}
-			c.receive(datagramClosed, closeMessage{m.shard, m.asked, made})
+			r, _ := c.store.replicas.get(m.Shard)
+			made := closedAt(revision, r.applied.Load())
+			c.receive(closed.Answer, closed.Message{Shard: m.Shard, Asked: m.Asked, Revision: made})
 		}
 		questions, c.sent = questions+len(c.sent), nil
 	}
@@ -83,6 +83,7 @@ func TestLaterTransactionsAcrossShardsWaitOnce(t *testing.T) {
 }
 
 func TestShortTransactionsEndTheClosingAhead(t *testing.T) {
+	const passesInVain = 2 // that earlier credit pays for
 	for reads := 1; reads <= 2; reads++ {
 		c := newAheadTest(t, 24, 2*time.Millisecond)
 		c.store.learnRevision(100)
@@ -92,7 +93,7 @@ func TestShortTransactionsEndTheClosingAhead(t *testing.T) {
 			_, questions := c.transact(21+shard.Revision(i), i, reads)
 			asked = append(asked, questions)
 		}
-		if asked[0] != 25 || slices.Max(asked[creditPassesMax+1:]) != reads {
+		if asked[0] != 25 || slices.Max(asked[passesInVain+1:]) != reads {
 			t.Errorf("transactions that read %d shards cause %v questions", reads, asked)
 		}
 	}

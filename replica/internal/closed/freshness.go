@@ -1,4 +1,4 @@
-package replica
+package closed
 
 import (
 	"slices"
@@ -19,7 +19,7 @@ const (
 )
 
 // freshness knows which revision a stale read must reach. A node's replicas cannot tell: one that hears nothing looks
-// like one whose shard is idle. So the closer asks the oracle at each tick. It is safe for concurrent use.
+// like one whose shard is idle. So the tracker asks the oracle at each tick. It is safe for concurrent use.
 type freshness struct {
 	mu          sync.Mutex
 	samples     []newestSample // in order of time
@@ -54,23 +54,27 @@ func (f *freshness) add(s newestSample) {
 	}
 }
 
-// requirement is what a stale read must reach. The zero value is that of a node which is cut off.
-type requirement struct {
-	revision  shard.Revision // of the oldest sample that is recent enough
-	rejoining bool           // it also holds for replicas that know no leader
+// Requirement is what a stale read must reach. The zero value is that of a node which is cut off.
+type Requirement struct {
+	Revision  shard.Revision // of the oldest sample that is recent enough
+	Rejoining bool           // it also holds for replicas that know no leader
 }
 
-// required returns false for a moment after a start or a pause.
-func (f *freshness) required(now time.Duration) (_ requirement, known bool) {
+// Required returns what a stale read must reach now. known is false for a moment after a start or a pause.
+func (t *Tracker) Required() (_ Requirement, known bool) {
+	return t.freshness.required(t.cfg.Env.Now())
+}
+
+func (f *freshness) required(now time.Duration) (_ Requirement, known bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.silentTicks >= cutOffTicks {
-		return requirement{}, true
+		return Requirement{}, true
 	}
 	for _, s := range f.samples {
 		if now-s.askedAt <= f.ageMax {
-			return requirement{s.revision, now-f.returnedAt < rejoinTime}, true
+			return Requirement{s.revision, now-f.returnedAt < rejoinTime}, true
 		}
 	}
-	return requirement{}, false
+	return Requirement{}, false
 }

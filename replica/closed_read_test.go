@@ -5,14 +5,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/raftgroup"
+	"github.com/kiloraft/kiloraft/replica/internal/closed"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
 // newFollowerTest returns a follower whose node knows revision 20.
-func newFollowerTest(t *testing.T) *closerTest {
-	c := newCloserTest(t)
+func newFollowerTest(t *testing.T, change ...func(*Config)) *closedTest {
+	c := newClosedTest(t, change...)
 	c.g.follow()
 	c.store.learnRevision(20)
 	return c
@@ -31,7 +31,7 @@ func (r *nearbyRead) isRedirected() bool {
 	return is
 }
 
-func (c *closerTest) readNearby(id shard.ID, key string, revision shard.Revision) *nearbyRead {
+func (c *closedTest) readNearby(id shard.ID, key string, revision shard.Revision) *nearbyRead {
 	cmd, read := anywhere(at(revision, get(key))), new(nearbyRead)
 	cmd.Stale = true
 	c.store.Execute(shard.Request{Target: target(id), Command: shard.AppendCommand(nil, &cmd)}, func(p shard.Response) {
@@ -41,8 +41,8 @@ func (c *closerTest) readNearby(id shard.ID, key string, revision shard.Revision
 	return read
 }
 
-func (c *closerTest) answer(asked, closed shard.Revision, index uint64) {
-	c.receive(datagramClosed, closeMessage{7, asked, closure{closed, 2, raftgroup.Position{Index: index, Term: term}}})
+func (c *closedTest) answer(asked, upTo shard.Revision, index uint64) {
+	c.receive(closed.Answer, closed.Message{Shard: 7, Asked: asked, Revision: closedAt(upTo, index)})
 }
 
 func TestOnlyTheFirstReadAtARevisionAsksTheLeader(t *testing.T) {
@@ -73,19 +73,19 @@ func TestAPartHoldsBackOnlyTheReadsOfItsKeys(t *testing.T) {
 		t.Errorf("after the part: %v, with the questions %v", held, c.sent)
 	}
 	c.install(func(s *storage.ReplicaState) { s.Descriptor.Epoch.Version++ })
-	if known := c.r.knownUpTo(3); known != 5 {
+	if known := c.r.closed.KnownUpTo(3); known != 5 {
 		t.Errorf("in the next epoch the replica claims revision %d", known)
 	}
 }
 
-func TestAReadWaitsOnceForAClosure(t *testing.T) {
-	for name, leader := range map[string]func(*closerTest){
-		"refuses":           func(c *closerTest) { c.receive(datagramClosed, closeMessage{shard: 7, asked: 9}) },
-		"has seen no write": func(c *closerTest) { c.answer(9, shard.InitialRevision, 10) },
-		"is silent":         func(c *closerTest) { c.env.Advance(closeWaitMax) },
-		"has a longer log":  func(c *closerTest) { c.answer(9, 9, 11); c.env.Advance(closeWaitMax) },
-		"is in another span": func(c *closerTest) {
-			c.receive(datagramClosed, closeMessage{7, 9, closure{revision: 9, epochVersion: 3}})
+func TestAReadWaitsOnceForItsLeader(t *testing.T) {
+	for name, leader := range map[string]func(*closedTest){
+		"refuses":           func(c *closedTest) { c.receive(closed.Answer, closed.Message{Shard: 7, Asked: 9}) },
+		"has seen no write": func(c *closedTest) { c.answer(9, shard.InitialRevision, 10) },
+		"is silent":         func(c *closedTest) { c.env.Advance(c.store.closed.Patience()) },
+		"has a longer log":  func(c *closedTest) { c.answer(9, 9, 11); c.env.Advance(c.store.closed.Patience()) },
+		"is in another span": func(c *closedTest) {
+			c.receive(closed.Answer, closed.Message{Shard: 7, Asked: 9, Revision: closed.Revision{UpTo: 9, EpochVersion: 3}})
 		},
 	} {
 		c := newFollowerTest(t)
@@ -119,7 +119,7 @@ func TestNoReadWaitsForAFollowerThatLags(t *testing.T) {
 func TestAFollowerAsksOnlyForRevisionsThatWereAllocated(t *testing.T) {
 	c := newFollowerTest(t)
 	c.revisions.highest = 30
-	if read := c.readNearby(7, "\x02c", 31); !read.isRedirected() || len(c.sent) != 1 || c.sent[0].asked != 20 {
+	if read := c.readNearby(7, "\x02c", 31); !read.isRedirected() || len(c.sent) != 1 || c.sent[0].Asked != 20 {
 		t.Fatalf("a future revision: %v, with the questions %v", read, c.sent)
 	}
 	first := c.readNearby(7, "\x02c", 30)

@@ -1,11 +1,4 @@
-package replica
-
-// A transaction that goes from shard to shard would wait for a closure at each (closer_read.go). The closer spares it
-// these round trips by closing all replicas of the node at once, ahead of the reads. It does so when several replicas
-// have made readers of one revision wait, or at the first one if closing ahead has recently served enough reads.
-//
-// Invariant: a pass over the replicas is paid for. It looks at no more than closeAheadFactor of them for each one that
-// has made a reader of its revision wait, or that an earlier pass has closed in time for a reader.
+package closed
 
 import (
 	"sync/atomic"
@@ -20,7 +13,18 @@ const (
 	creditPassesMax = 2
 )
 
-// aheadState belongs to the closer's queue, except that readers add to the credit.
+// aheadState decides when to close all replicas of the node at once, ahead of the reads.
+//
+// A transaction that goes from shard to shard would wait for a leader at each (Tracker.Await). The tracker spares it
+// these round trips when several replicas have made readers of one revision wait, or at the first one if closing ahead
+// has recently served enough reads.
+//
+// Invariant: a pass over the replicas is paid for. It looks at no more than closeAheadFactor of them for each one that
+// has made a reader of its revision wait, or that an earlier pass has closed in time for a reader. For example, on a
+// node with 25 replicas, the third wait at revision 90 pays for the other 24. If the transaction then reads six more
+// shards, it earns a credit of 48, and the next transaction gets its pass at the first wait.
+//
+// It belongs to the tracker's queue, except that readers add to the credit.
 type aheadState struct {
 	waits  waitCounts
 	credit atomic.Int64 // in replicas that may be closed ahead
@@ -59,26 +63,27 @@ func (a *aheadState) spendCredit(replicas int) bool {
 	return true
 }
 
-// noteServed earns credit for the first read that a replica can serve because it was closed ahead.
-func (a *aheadState) noteServed(r *Replica, revision shard.Revision) {
+// NoteServed is called for each read at a revision that a replica can serve at once. The first one that gains from
+// closing ahead earns credit.
+func (t *Tracker) NoteServed(r *Replica, revision shard.Revision) {
 	if upTo := r.closedAhead.Load(); uint64(revision) <= upTo && r.closedAhead.CompareAndSwap(upTo, 0) {
-		a.credit.Add(closeAheadFactor)
+		t.ahead.credit.Add(closeAheadFactor)
 	}
 }
 
-// closeAhead is called when a replica makes a reader wait. It asks for closures of the others, if that is paid for.
-func (c *Closer) closeAhead(lacking *Replica, revision shard.Revision) {
-	if !c.store.cfg.RoundTrip.CrossesZones() {
+// closeAhead is called when a replica makes a reader wait. It asks the leaders of the others, if that is paid for.
+func (t *Tracker) closeAhead(lacking *Replica, revision shard.Revision) {
+	if !t.cfg.RoundTrip.CrossesZones() {
 		return
 	}
 	lacking.closedAhead.Store(0) // if it was, that has not helped
-	all := c.store.replicas.all()
-	if others := len(all) - 1; !c.ahead.isPaidByWaits(revision, others) && !c.ahead.spendCredit(others) {
+	all := t.cfg.Node.Replicas()
+	if others := len(all) - 1; !t.ahead.isPaidByWaits(revision, others) && !t.ahead.spendCredit(others) {
 		return
 	}
 	for _, r := range all {
-		follows := r.descriptor.Load() != nil && !r.leadership.Load().Leading
-		if r != lacking && r.shardID != shard.MetaID && follows && c.askIfUnknown(r, revision) {
+		follows := r.source.Descriptor() != nil && !r.source.Leadership().Leading
+		if r != lacking && r.shardID != shard.MetaID && follows && t.askIfUnknown(r, revision) {
 			r.closedAhead.Store(uint64(revision))
 		}
 	}
