@@ -174,7 +174,7 @@ func (c *Config) setDefaults() {
 	orInt(&c.WriteBytesMax, 128<<20)
 	orInt(&c.RowCacheBytes, 32<<20)
 	orInt(&c.GCRate, 50_000)
-	c.Counts.setDefaults()
+	c.Counts.SetDefaults()
 	c.Sweeps.setDefaults()
 	if c.Retention == 0 {
 		c.Retention = 10 * time.Minute

@@ -1,9 +1,6 @@
 package replica
 
 import (
-	"sync/atomic"
-	"time"
-
 	"github.com/kiloraft/kiloraft/replica/internal/keycount"
 	"github.com/kiloraft/kiloraft/replica/internal/maintenance"
 	"github.com/kiloraft/kiloraft/shard"
@@ -11,56 +8,35 @@ import (
 	"github.com/kiloraft/kiloraft/storage"
 )
 
-// CountConfig configures the indexes that count keys (package keycount). Fields that are 0 take their defaults.
-type CountConfig struct {
-	Bytes       int64 // of all indexes of the node; default 16 MiB
-	SegmentKeys int   // default 2,048
-	// Mismatch is for tests. If it is not nil, every count is repeated by a walk, and Mismatch is called if the two differ.
-	// It is also called when an index is discarded as wrong.
-	Mismatch func(error)
-}
+// CountConfig configures the indexes that count keys.
+type CountConfig = keycount.Config
 
-func (c *CountConfig) setDefaults() {
-	if c.Bytes == 0 {
-		c.Bytes = 16 << 20
-	}
-	if c.SegmentKeys == 0 {
-		c.SegmentKeys = 2048
-	}
-}
+// countSource is a replica as a keycount.Source.
+type countSource struct{ *Replica }
 
-// indexedKeysMin is the size from which a replica has an index. Fewer keys are walked in about the time of a request.
-func (c *CountConfig) indexedKeysMin() uint64 { return uint64(c.SegmentKeys / 8) }
+func (r countSource) RunOnTurn(run func(), abandoned func(error)) { r.group.RunOnTurn(run, abandoned) }
+func (r countSource) GCThreshold() shard.Revision                 { return r.machine.State().GCThreshold }
+func (r countSource) IsLeader() bool                              { return r.leadership.Load().Leader == r.replicaID }
+func (r countSource) KeysMax() uint64                             { return r.tracker.KeysMax() }
 
-// buildVisitsMax bounds one build, by default to some 20 ms.
-func (c *CountConfig) buildVisitsMax() int { return 32 * c.SegmentKeys }
-
-// countState is a replica's index of counts. Followers keep one, too, so that a new leader has it.
-//
-// The child of a split begins without segments, like a replica after a snapshot or a merge. A build sees all retained versions,
-// so nothing is lost but the time of one walk.
-type countState struct {
-	index atomic.Pointer[keycount.Index] // nil if there is none; stored on the group's turn
-	whole atomic.Pointer[wholeCount]     // nil if there is none (local_read.go)
-
-	// Guarded by countBuilder.mu:
-	priority     buildPriority
-	waiting      []*read       // for the end of the next build
-	waitingSince time.Duration // of the first of them
+func (s *Store) newCountBuilder() *keycount.Builder {
+	return keycount.NewBuilder(keycount.BuilderConfig{Indexes: &s.cfg.Counts, Env: s.cfg.Env,
+		Queue: s.cfg.Env.NewQueue("replica/key counts"), Engine: s.cfg.Engine, Logger: s.cfg.Logger,
+		OpenView: func() keycount.View { return s.openView() },
+		Resume: func(counts []keycount.Waiter) {
+			reads := make([]*read, len(counts))
+			for i, w := range counts {
+				reads[i] = w.(*read)
+			}
+			s.reads.addAll(reads)
+		}})
 }
 
 // indexIfLarge gives the replica an index if enough was written to it. It runs on the group's turn.
 func (r *Replica) indexIfLarge() {
 	s := r.machine.State()
-	if s.Versions >= r.store.cfg.Counts.indexedKeysMin() || s.Bytes >= maintenance.IndexedBytesMin {
+	if s.Versions >= r.store.cfg.Counts.IndexedKeysMin() || s.Bytes >= maintenance.IndexedBytesMin {
 		r.openCountIndex()
-	}
-}
-
-// completeCountIndex asks for the builds that the index needs, as after a split, or a start that has interrupted them.
-func (r *Replica) completeCountIndex() {
-	if x := r.counts.index.Load(); x != nil && x.NeedsBuild() {
-		r.store.countBuilder.request(r)
 	}
 }
 
@@ -69,7 +45,7 @@ func (r *Replica) completeCountIndex() {
 // The index trusts version numbers. The log of a converted store may end with puts that say version 1 whatever they replace (package
 // format1). They precede all entries of the current leader's term, so the index waits for one of those.
 func (r *Replica) openCountIndex() {
-	if r.counts.index.Load() != nil || r.shardID == shard.MetaID || !r.machine.Initialized() || r.machine.State().Restoring() {
+	if r.counts.Index() != nil || r.shardID == shard.MetaID || !r.machine.Initialized() || r.machine.State().Restoring() {
 		return
 	}
 	s, l := r.machine.State(), r.leadership.Load()
@@ -79,38 +55,13 @@ func (r *Replica) openCountIndex() {
 	if s.Role.Mode == role.Copying {
 		return
 	}
-	builder := &r.store.countBuilder
-	r.counts.index.Store(keycount.New(s.Descriptor.Span, r.store.cfg.Counts.SegmentKeys, builder.budget))
-	builder.request(r)
-}
-
-// closeCountIndex is called on the group's turn, before the replica's data is replaced. It deletes the records.
-func (r *Replica) closeCountIndex() {
-	if r.counts.index.Load() != nil {
-		_ = r.store.cfg.Engine.DropCountRecords(r.shardID) // a failure stops the engine
-		r.releaseCountIndex()
-	}
-}
-
-// releaseCountIndex gives the memory back, and leaves the records.
-func (r *Replica) releaseCountIndex() {
-	if x := r.counts.index.Swap(nil); x != nil {
-		x.Close()
-	}
-}
-
-// narrowCountIndex follows a change of the descriptor, within the write of the seqlock.
-func (r *Replica) narrowCountIndex() {
-	if x := r.counts.index.Load(); x != nil {
-		x.Narrow(r.machine.State().Descriptor.Span.End)
-		r.completeCountIndex() // the size is only a guess until then
-	}
+	r.counts.Open(s.Descriptor.Span)
 }
 
 // recordCounts passes the creates, deletes and sizes of a turn to the index and the metrics. It reads them from the
 // batch, so it sees every version whichever command has written it, and none of an entry that was rolled back.
 func (m stateMachine) recordCounts() {
-	x := m.counts.index.Load()
+	x := m.counts.Index()
 	if m.batch == nil {
 		return
 	}
@@ -138,33 +89,43 @@ func (m stateMachine) recordCounts() {
 	})
 	addTo(&m.store.stats.KeysPut, puts)
 	addTo(&m.store.stats.KeysDeleted, deletes)
-	if x == nil {
-		return
-	}
-	m.stageCountIndex(m.batch)
-	if needsBuild {
-		m.store.countBuilder.request(m.Replica)
+	if x != nil {
+		m.counts.Applied(m.batch, needsBuild)
 	}
 }
 
 // UnindexedKeys returns about how many keys the replicas have whose counts would wait for a build, as after a snapshot.
-func (s *Store) UnindexedKeys() (keys uint64) {
-	for _, r := range s.countBuilder.unfinished() {
-		if x := r.counts.index.Load(); x != nil && x.Incomplete() {
-			keys += r.tracker.KeysMax()
-		}
-	}
-	return keys
-}
+func (s *Store) UnindexedKeys() uint64 { return s.countBuilder.UnindexedKeys() }
 
 // trimCountIndexes is a part of the maintenance.
 func (s *Store) trimCountIndexes() {
-	crowded := s.countBuilder.budget.Crowded()
+	crowded := s.countBuilder.Budget().Crowded()
 	for _, r := range s.replicas.all() {
-		if x := r.counts.index.Load(); x != nil {
-			x.Trim(shard.Revision(r.gcThreshold.Load()), crowded)
-			r.completeCountIndex()
-			r.saveCountIndex()
+		r.counts.Trim(shard.Revision(r.gcThreshold.Load()), crowded)
+	}
+}
+
+func (r maintainedReplica) CheckCounts() (add func(key []byte), end func()) {
+	x := r.counts.Index()
+	if x == nil || r.descriptorChanging { // after a split the index is narrowed later in this turn
+		return nil, func() {}
+	}
+	add, compare := x.BeginCheck()
+	return add, func() {
+		err := compare()
+		if err == nil {
+			return
 		}
+		r.group.RunOnTurn(func() {
+			switch {
+			case r.counts.Index() != x:
+				return
+			case r.machine.State().Role.Mode.Replays(): // no error: a copy across a gap lacks creates and deletes
+				r.counts.Close()
+			default:
+				r.counts.Discard(err)
+			}
+			r.openCountIndex()
+		}, func(error) {})
 	}
 }

@@ -70,8 +70,6 @@
 // counts at any retained revision. Only the segments at the two ends of the range are walked.
 //
 //	count_index.go:   stateMachine.recordCounts  passes the creates and deletes of a turn to the index
-//	count_build.go:   countBuilder               builds indexes after a snapshot, a split or a merge
-//	count_records.go: Replica.stageCountIndex    keeps the index in the store, from which a start loads it
 //	read_count.go:    read.count                 adds segments, walks gaps, or waits for a build
 //
 // # A transaction

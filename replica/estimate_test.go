@@ -103,7 +103,7 @@ func TestChildOfAnIndexedShardIsIndexed(t *testing.T) {
 	if err := shard.DecodeCommand(h.g.proposals[0].Body, &c); err != nil {
 		t.Fatal(err)
 	}
-	if c.ChildKeys < h.store.cfg.Counts.indexedKeysMin() {
+	if c.ChildKeys < h.store.cfg.Counts.IndexedKeysMin() {
 		t.Errorf("the child begins with %d keys", c.ChildKeys)
 	}
 }

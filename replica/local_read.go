@@ -284,12 +284,12 @@ func (rd *read) countClosed(v view, span shard.Span, d *shard.Descriptor) (keys 
 	r, at := rd.r, rd.command.Revision
 	last := shard.Revision(r.lastRevision.Load())
 	isWhole := last <= at && bytes.Equal(span.Start, d.Span.Start) && bytes.Equal(span.End, d.Span.End)
-	if x := r.counts.whole.Load(); isWhole && x != nil && x.sequence == rd.sequence && x.lastRevision == last {
+	if x := r.wholeCount.Load(); isWhole && x != nil && x.sequence == rd.sequence && x.lastRevision == last {
 		return x.keys, nil, nil
 	}
 	keys, resume, err = rd.count(v, span, at)
 	if isWhole && err == nil && resume == nil && uint64(at) >= r.gcThreshold.Load() {
-		r.counts.whole.Store(&wholeCount{rd.sequence, last, keys})
+		r.wholeCount.Store(&wholeCount{rd.sequence, last, keys})
 	}
 	return keys, resume, err
 }

@@ -177,14 +177,14 @@ func (r maintainedReplica) Status() maintenance.Status {
 }
 
 func (r maintainedReplica) IndexedSize() (keys, bytes uint64, ok bool) {
-	if x := r.counts.index.Load(); x != nil {
+	if x := r.counts.Index(); x != nil {
 		keys, bytes, ok = x.Total()
 	}
 	return keys, bytes + keys, ok // the index leaves out the first byte of a key, which is its keyspace
 }
 
 func (r maintainedReplica) IndexedOutline() []usage.Piece {
-	x := r.counts.index.Load()
+	x := r.counts.Index()
 	if x == nil || x.Incomplete() {
 		return nil
 	}

@@ -1,7 +1,5 @@
 package replica
 
-// This file has what the others do for the leader of a merge (merge.go): right's leader, each node, and each replica of left.
-
 import (
 	"cmp"
 
@@ -9,6 +7,8 @@ import (
 	"github.com/kiloraft/kiloraft/replica/machine"
 	"github.com/kiloraft/kiloraft/shard"
 )
+
+// This file has what the others do for the leader of a merge (merge.go): right's leader, each node, and each replica of left.
 
 // serveFreeze proposes a KindFreeze once the shard's transactions have ended.
 func (r *Replica) serveFreeze(q *shard.Request, c *shard.Command, reply func(shard.Response)) {
@@ -58,7 +58,7 @@ func (m stateMachine) mergeCommitted(right *shard.Descriptor) {
 		m.merged = new(mergedSize)
 		m.merged.keys, m.merged.bytes = m.Estimate()
 	}
-	m.closeCountIndex() // it has left's former span
+	m.counts.Close() // it has left's former span
 	if r, ok := m.store.replicas.get(right.ID); ok {
 		m.tracker.Absorb(r.tracker)
 		keys, bytes := r.Estimate()

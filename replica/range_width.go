@@ -199,7 +199,7 @@ func (k *widthCheck) planCount(span shard.Span) {
 	k.tasks = append(k.tasks, func() (done bool) {
 		for walked := 0; walked < pageGapsMax && bytes.Compare(span.Start, span.End) < 0; walked++ {
 			indexed, gap := uint64(0), &keycount.Gap{Span: span}
-			if x := r.counts.index.Load(); x != nil {
+			if x := r.counts.Index(); x != nil {
 				indexed, gap = x.Count(span, shard.Revision(r.lastRevision.Load()))
 			}
 			if k.left -= int(indexed); gap == nil {

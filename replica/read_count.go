@@ -23,14 +23,14 @@ var errIndexNotBuilt = errors.New("the count waits for a build of the index")
 // change up to that revision, and the index has each change before the view does.
 func (rd *read) count(v view, span shard.Span, at shard.Revision) (keys uint64, resume []byte, err error) {
 	r := rd.r
-	x := r.counts.index.Load()
+	x := r.counts.Index()
 	if x == nil {
 		if rd.mayLeaveToLeader() && r.tracker.KeysMax() > pageWalkedKeysMax {
 			return 0, nil, errIndexNotBuilt
 		}
 		keys, resume, err = rd.walkKeys(v, span, at, nil)
 		// The child of a split has only an estimate of what was written to it.
-		if least := r.store.cfg.Counts.indexedKeysMin(); keys > least && r.shardID != shard.MetaID {
+		if least := r.store.cfg.Counts.IndexedKeysMin(); keys > least && r.shardID != shard.MetaID {
 			r.group.RunOnTurn(r.openCountIndex, func(error) {})
 		}
 		return keys, resume, err
@@ -60,8 +60,14 @@ func (rd *read) awaitIndex() {
 		rd.fail(rd.r.notLeader())
 		return
 	}
-	rd.r.store.countBuilder.await(rd)
+	rd.r.counts.Await(rd)
 }
+
+// FirstKey implements keycount.Waiter.
+func (rd *read) FirstKey() []byte { return rd.command.Start }
+
+// EndWait implements keycount.Waiter.
+func (rd *read) EndWait(outcome keycount.Wait) { rd.buildWait = outcome }
 
 // countWithIndex takes from the index what it has, and walks the gaps. A page waits for one build at most, and only if it could count
 // nothing without it.
@@ -75,9 +81,9 @@ func (rd *read) countWithIndex(x *keycount.Index, v view, span shard.Span, at sh
 			return keys, nil, nil
 		case gaps == pageGapsMax || walked >= pageWalkedKeysMax:
 			return keys, gap.Start, nil
-		case gap.Unbuilt && (!bytes.Equal(gap.Start, span.Start) || rd.buildWait == waitedTooLong):
+		case gap.Unbuilt && (!bytes.Equal(gap.Start, span.Start) || rd.buildWait == keycount.WaitedTooLong):
 			return keys, gap.Start, nil
-		case gap.Unbuilt && rd.buildWait == notWaited:
+		case gap.Unbuilt && rd.buildWait == keycount.NotWaited:
 			return 0, nil, errIndexNotBuilt
 		}
 		n, resume, err := rd.walkGap(x, v, gap.Span, at)

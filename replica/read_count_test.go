@@ -8,6 +8,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/env/envtest"
 	"github.com/kiloraft/kiloraft/raftgroup"
+	"github.com/kiloraft/kiloraft/replica/internal/keycount"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -74,7 +75,7 @@ func (h *countTest) restart() {
 
 // restartWithoutIndex is restart for a store without records of the index, as after a snapshot.
 func (h *countTest) restartWithoutIndex() {
-	h.r.closeCountIndex()
+	h.r.counts.Close()
 	h.restart()
 }
 
@@ -147,7 +148,7 @@ func TestCountBehindOtherBuildsGetsAnEmptyPage(t *testing.T) {
 	h.env.Drain() // the builder waits for the other group's turn
 	h.r, h.g = h.addShard(countedShard, "\x02", "\x02z")
 	a := h.sendCount("\x02", "\x02z", h.fill(0, 100))
-	h.env.Advance(buildWaitMax)
+	h.env.Advance(keycount.WaitMax)
 	a.pending(t)
 	other.runTurns()
 	h.env.Drain()
@@ -164,7 +165,7 @@ func TestFollowerIndexesOnceItHasAnEntryOfItsLeader(t *testing.T) {
 	h.restart()
 	h.g.term = term + 1
 	h.g.machine.LeaderChanged(raftgroup.Leadership{Term: term + 1, Leader: 2, Node: 2})
-	if h.settle(); h.r.counts.index.Load() != nil {
+	if h.settle(); h.r.counts.Index() != nil {
 		t.Fatal("the index has begun before the log of the earlier term has ended")
 	}
 	h.g.apply(t)
@@ -239,7 +240,7 @@ func TestSmallShardHasNoIndex(t *testing.T) {
 	h.fill(0, 100)
 	h.expect("\x02", "\x03", 0, 100, 100)
 	h.env.Advance(time.Minute)
-	if h.r.counts.index.Load() != nil {
+	if h.r.counts.Index() != nil {
 		t.Error("it has one")
 	}
 }

@@ -3,6 +3,7 @@ package replica
 import (
 	"bytes"
 
+	"github.com/kiloraft/kiloraft/replica/internal/keycount"
 	"github.com/kiloraft/kiloraft/replica/usage"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -50,10 +51,10 @@ func (rd *read) usagePage(v view, span shard.Span, at shard.Revision) (res shard
 // countWithIndex does.
 func (rd *read) outline(v view, span shard.Span, at shard.Revision) (pieces []usage.Piece, resume []byte, err error) {
 	r := rd.r
-	x := r.counts.index.Load()
+	x := r.counts.Index()
 	if x == nil {
 		pieces, resume, err = r.store.walkPieces(nil, v, span, at)
-		if len(pieces) > 0 && pieces[0].Keys > r.store.cfg.Counts.indexedKeysMin() {
+		if len(pieces) > 0 && pieces[0].Keys > r.store.cfg.Counts.IndexedKeysMin() {
 			r.group.RunOnTurn(r.openCountIndex, func(error) {})
 		}
 		return pieces, resume, err
@@ -67,9 +68,9 @@ func (rd *read) outline(v view, span shard.Span, at shard.Revision) (pieces []us
 			return pieces, nil, nil
 		case gaps == gapsMax || len(pieces) >= outlinePiecesMax:
 			return pieces, gap.Start, nil
-		case gap.Unbuilt && (len(pieces) > 0 || rd.buildWait == waitedTooLong):
+		case gap.Unbuilt && (len(pieces) > 0 || rd.buildWait == keycount.WaitedTooLong):
 			return pieces, gap.Start, nil
-		case gap.Unbuilt && rd.buildWait == notWaited:
+		case gap.Unbuilt && rd.buildWait == keycount.NotWaited:
 			return nil, nil, errIndexNotBuilt
 		}
 		if pieces, resume, err = r.store.walkPieces(pieces, v, gap.Span, at); err != nil || resume != nil {

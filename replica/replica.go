@@ -8,6 +8,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/replica/internal/closed"
+	"github.com/kiloraft/kiloraft/replica/internal/keycount"
 	"github.com/kiloraft/kiloraft/replica/internal/maintenance"
 	"github.com/kiloraft/kiloraft/replica/localvalues"
 	"github.com/kiloraft/kiloraft/replica/machine"
@@ -18,7 +19,6 @@ import (
 // Replica is a shard's replica on this node. Its methods are safe for concurrent use.
 //
 // Lock order: spanReservations.mu and registry.mu before the locks of the registry's parts.
-// countBuilder.mu before that of a keycount.Index.
 // All others are leaves (those of revisionAllocator, blockedQueue, resolver, sweeper, seqlock, readQueue and
 // widthQueue, and publishedMu). None is held while a callback runs.
 type Replica struct {
@@ -68,8 +68,9 @@ type Replica struct {
 	omittedHistory localvalues.Hold
 	draining       atomic.Bool // a split or a freeze waits for the end of transactions, and none may begin
 
-	counts  countState
-	tracker *maintenance.Tracker
+	counts     keycount.Replica
+	wholeCount atomic.Pointer[wholeCount] // nil if there is none
+	tracker    *maintenance.Tracker
 
 	// changeInFlight: a membership change, a split or a freeze is proposed and has no outcome yet.
 	changeInFlight atomic.Bool
@@ -83,13 +84,14 @@ func (s *Store) newReplica(g group, id shard.ID, replicaID shard.ReplicaID, stat
 	r.leadership.Store(&raftgroup.Leadership{})
 	r.allocator.init(r)
 	r.closed.Init(closedSource{r}, id, replicaID)
+	r.counts.Init(s.countBuilder, countSource{r}, id)
 	r.blocked.r, r.resolver.r = r, r
 	r.tracker = s.maintenance.NewTracker(maintainedReplica{r}, id, replicaID)
 	if state != nil {
 		d := state.Descriptor
 		r.descriptor.Store(&d)
 		r.publish()
-		r.loadCountIndex(d.Span)
+		r.counts.Load(d.Span)
 		r.tracker.Created()
 	}
 	return r

@@ -1,5 +1,10 @@
 package replica
 
+import (
+	"github.com/kiloraft/kiloraft/replica/machine"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
 // A restoring shard has a part of its data, at revisions above its last one (package machine). Nothing may be read from it.
 //
 // The simple case is a request that arrives while the leader knows that. admit refuses it with shard.ErrRestoring.
@@ -16,11 +21,6 @@ package replica
 //
 // Rows leave recentKeys alone, and so the row cache. Neither has an entry of a shard that was never written.
 
-import (
-	"github.com/kiloraft/kiloraft/replica/machine"
-	"github.com/kiloraft/kiloraft/shard"
-)
-
 // restoreBytesMax bounds the rows that wait on a node for their quorum. It is half of what the node's groups accept, so
 // the meta shard's writes find room.
 const restoreBytesMax = 32 << 20
@@ -36,7 +36,7 @@ func (r *Replica) checkRestoring(c *shard.Command) error {
 // restoreChanged is called after the operation that has begun or ended a restore, before its batch is committed.
 func (m stateMachine) restoreChanged() {
 	m.beginDescriptorChange()
-	m.closeCountIndex()
+	m.counts.Close()
 	if x := m.source.Load(); x != nil {
 		x.end(shard.ErrRestoring)
 	}

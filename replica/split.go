@@ -73,8 +73,8 @@ func (p *splitProposals) propose(term uint64, splits []shard.Split, shares []flo
 		share := shares[len(shares)-1-i]
 		c := shard.Command{Kind: shard.KindSplit, Key: s.Key, Child: s.Child, ConfVersion: s.Epoch.ConfVersion, Mergeable: s.Mergeable,
 			ChildKeys: uint64(float64(keys) * share), ChildBytes: uint64(float64(bytes) * share)}
-		if p.r.counts.index.Load() != nil { // a share may be far too low, so the child needs an index, too
-			c.ChildKeys = max(c.ChildKeys, p.r.store.cfg.Counts.indexedKeysMin())
+		if p.r.counts.Index() != nil { // a share may be far too low, so the child needs an index, too
+			c.ChildKeys = max(c.ChildKeys, p.r.store.cfg.Counts.IndexedKeysMin())
 			c.ChildBytes = max(c.ChildBytes, min(bytes, maintenance.IndexedBytesMin))
 		}
 		p.r.proposeInternal(term, s.Epoch.Version, &c, func(res raftgroup.Result, err error) {

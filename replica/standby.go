@@ -44,7 +44,7 @@ func standbyServes(mode role.Mode, c *shard.Command) bool {
 func (m stateMachine) roleChanged(before role.Role) {
 	m.beginDescriptorChange()
 	if m.machine.State().Role.Floor != before.Floor {
-		m.closeCountIndex() // it has missed creates and deletes
+		m.counts.Close() // it has missed creates and deletes
 	}
 	if x := m.source.Load(); x != nil {
 		x.end(shard.ErrBusy) // the next subscription learns the role

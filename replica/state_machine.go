@@ -169,7 +169,7 @@ func (m stateMachine) Published() {
 		m.descriptorChanging = false
 		m.mergePublished()
 		m.childrenCreated()
-		m.narrowCountIndex()
+		m.counts.Narrow(m.machine.State().Descriptor.Span.End)
 		m.publishDescriptor()
 		m.followQuarantine()
 		m.endWrite()
@@ -187,7 +187,7 @@ func (m stateMachine) Published() {
 func (m stateMachine) InstallBegin() {
 	m.seq.beginWrite()
 	m.notifyWatches()
-	m.closeCountIndex()
+	m.counts.Close()
 	if x := m.source.Load(); x != nil {
 		x.end(shard.ErrUnavailable) // a snapshot brings versions without events
 	}
@@ -228,7 +228,7 @@ func (m stateMachine) LeaderChanged(l raftgroup.Leadership) {
 	m.blocked.leaderChanged(&l)
 	m.updateFeed()
 	m.indexIfLarge()
-	m.completeCountIndex()
+	m.counts.Complete()
 	if gained || newTerm {
 		m.resolver.statePublished(&storage.ReplicaState{}, m.machine.State())
 		m.store.sweeper.request(m.Replica)
@@ -253,7 +253,7 @@ func (m stateMachine) Stopped(err error) {
 	}
 	m.seq.beginWrite()
 	m.recent.Clear() // the group may have rolled back an entry
-	m.releaseCountIndex()
+	m.counts.Release()
 	l := *m.leadership.Load()
 	l.Leading = false
 	if l.Leader == m.replicaID {

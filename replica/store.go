@@ -12,6 +12,7 @@ import (
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/replica/internal/closed"
 	"github.com/kiloraft/kiloraft/replica/internal/feed"
+	"github.com/kiloraft/kiloraft/replica/internal/keycount"
 	"github.com/kiloraft/kiloraft/replica/internal/maintenance"
 	"github.com/kiloraft/kiloraft/replica/localvalues"
 	"github.com/kiloraft/kiloraft/replica/traffic"
@@ -35,7 +36,7 @@ type Store struct {
 	sessions      sessions
 	reads         readQueue
 	rows          rowCache
-	countBuilder  countBuilder
+	countBuilder  *keycount.Builder
 	previous      previousReader
 	stats         counters
 	slow          slowRequests
@@ -83,7 +84,7 @@ func NewStore(cfg Config) *Store {
 	s.reads.init(s)
 	s.restoreBudget = budget{countMax: cfg.WritesMax, bytesMax: restoreBytesMax}
 	s.rows.init(int(cfg.RowCacheBytes))
-	s.countBuilder.init(s)
+	s.countBuilder = s.newCountBuilder()
 	s.previous.init(s)
 	s.slow.init(&cfg)
 	s.transactions.init(s)
@@ -110,7 +111,7 @@ func NewStore(cfg Config) *Store {
 // Close ends the store's maintenance. Requests are ended by their groups.
 func (s *Store) Close() {
 	s.maintenance.Close()
-	s.countBuilder.close()
+	s.countBuilder.Close()
 }
 
 // NewMachine is the raft host's Config.NewMachine. It replaces an earlier replica of the

@@ -14,6 +14,9 @@
 //
 //	keys, gap := x.Count(span, revision) // the caller walks the gap, and goes on behind it
 //
+// A node has one [Builder], which runs the builds of all its indexes. Each replica has a [Replica], which opens, loads,
+// saves and closes its index.
+//
 // # Segments
 //
 // The span is divided into segments of a few thousand keys. In the simple case a count is of the latest state. Each segment knows
