@@ -107,8 +107,8 @@ func (m *Manager) Close() {
 	m.closed.Store(true)
 	m.reclaimer.cancel()
 	m.cfg.Queue.Submit(func() {
-		for _, timer := range [...]env.Timer{m.timer, m.collector.timer, m.collector.finalTimer, m.measurer.timer,
-			m.loadMonitor.timer, m.reclaimer.upkeepTimer, m.sizer.timer} {
+		for _, timer := range [...]env.Timer{m.timer, m.collector.timer, m.collector.finalTimer, m.measurer.walk.timer,
+			m.loadMonitor.timer, m.reclaimer.upkeepTimer, m.sizer.walk.timer} {
 			if timer != nil {
 				timer.Stop()
 			}

@@ -2,10 +2,10 @@ package maintenance
 
 import (
 	"bytes"
+	"cmp"
 	"sync/atomic"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/replica/splitkey"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -63,33 +63,17 @@ type sizeMeasurer struct {
 	limit atomic.Int64 // bytes that a shard may have; 0: unlimited
 	after shard.ID     // the shard that was measured last
 	run   *measurement // nil while none is under way
-	timer env.Timer    // nil until it is armed for the first time
-}
-
-const (
-	measurePartKeys       = 2048
-	measurePartBytes      = 1 << 20
-	measureKeysPerSecond  = 200_000
-	measureBytesPerSecond = 64 << 20
-)
-
-// measureTime returns the time that the pace requires for reading so many keys and bytes.
-func measureTime(keys, bytes int) time.Duration {
-	return time.Duration(max(float64(bytes)/measureBytesPerSecond, float64(keys)/measureKeysPerSecond) * float64(time.Second))
+	walk  pacedWalk
 }
 
 // measurement is a measurement that is under way. While a part is read it belongs to that step.
 type measurement struct {
-	t       *Tracker
-	version uint64               // of the epoch
-	state   storage.ReplicaState // when it began
-	next    []byte               // where the next part starts
-	sketch  splitkey.BySize
-
-	part     storage.Sizes
-	took     time.Duration
-	complete bool // the part was the last one
-	failed   bool // the read failed, or the replica needs no measurement any more
+	t        *Tracker
+	version  uint64               // of the epoch
+	state    storage.ReplicaState // when it began
+	next     []byte               // where the next part starts
+	sketch   splitkey.BySize
+	complete bool // the last part was read
 }
 
 // measuredSize is the result of a measurement. It is immutable.
@@ -130,7 +114,7 @@ func (z *sizeMeasurer) startNext(replicas []*Tracker) {
 			d := t.replica.Status().Descriptor
 			state, _ := t.replica.State()
 			z.run = &measurement{t: t, version: d.Epoch.Version, state: state, next: d.Span.Start}
-			z.submit()
+			z.walk.run(&z.m.cfg, z.run.measurePart, z.ended)
 		}
 	}
 }
@@ -147,45 +131,36 @@ func (t *Tracker) needsMeasurement(limit uint64) bool {
 	return bytes > limit && (m == nil || m.version != status.Descriptor.Epoch.Version || bytes > m.outgrownAt)
 }
 
-func (z *sizeMeasurer) submit() { z.m.cfg.DiskPool.Submit(z.measurePart) }
-
 // measurePart runs on the pool.
-func (z *sizeMeasurer) measurePart() {
-	run, m := z.run, z.m
-	began, status := m.cfg.Env.Now(), run.t.replica.Status()
-	if d := status.Descriptor; m.closed.Load() || status.Stopped || !status.canSuggestSplit() || d.Epoch.Version != run.version {
-		run.failed = true
-	} else if err := run.readPart(m.openView(), d.Span.End); err != nil {
-		run.failed = true
-		m.cfg.Logger.Error("failed to measure the size of a shard", "shard", uint64(run.t.shardID), "error", err)
+func (run *measurement) measurePart() (cost time.Duration, more bool) {
+	m, status := run.t.m, run.t.replica.Status()
+	if m.closed.Load() || status.Stopped || !status.canSuggestSplit() || status.Descriptor.Epoch.Version != run.version {
+		return 0, false
 	}
-	run.took = m.cfg.Env.Now() - began
-	m.cfg.Queue.Submit(z.partEnded)
-}
-
-func (run *measurement) readPart(v view, end []byte) (err error) {
-	run.part, err = v.Sizes(storage.SizesOptions{Span: shard.Span{Start: run.next, End: end}, KeysMax: measurePartKeys, BytesMax: measurePartBytes}, run.sketch.Add)
+	part, err := run.readPart(m.openView(), status.Descriptor.Span.End)
 	if err != nil {
-		_ = v.Close()
-		return err
+		m.cfg.Logger.Error("failed to measure the size of a shard", "shard", uint64(run.t.shardID), "error", err)
+		return 0, false
 	}
-	run.next, run.complete = run.part.Resume, run.part.Resume == nil
-	return v.Close()
+	run.complete = run.next == nil
+	return measureTime(part.Visited, part.Bytes), !run.complete
 }
 
-// partEnded continues with the next part when the rate allows it, or with another replica.
-func (z *sizeMeasurer) partEnded() {
+func (run *measurement) readPart(v view, end []byte) (storage.Sizes, error) {
+	part, err := v.Sizes(storage.SizesOptions{Span: shard.Span{Start: run.next, End: end}, KeysMax: measurePartKeys,
+		BytesMax: measurePartBytes}, run.sketch.Add)
+	run.next = part.Resume
+	return part, cmp.Or(err, v.Close())
+}
+
+// ended goes on with another replica. After a failure that waits for the next tick, because it may fail again at once.
+func (z *sizeMeasurer) ended() {
 	run := z.run
-	if !run.failed && !run.complete {
-		z.timer = z.m.cfg.Env.AfterFunc(measureTime(run.part.Visited, run.part.Bytes)-run.took, z.m.cfg.Queue, z.submit)
-		return
-	}
 	z.run, z.after = nil, run.t.shardID
-	if run.failed { // the next one starts with the next tick, because it may fail again at once
-		return
+	if run.complete {
+		run.finish()
+		z.startAny()
 	}
-	run.finish()
-	z.startAny()
 }
 
 // finish stores the result, unless the shard was split in the meantime. A split divides the

@@ -372,10 +372,11 @@ func BenchmarkMeasurement(b *testing.B) {
 		if run.next == nil {
 			*run = measurement{next: []byte("\x02b")}
 		}
-		if err := run.readPart(h.openView(), []byte("\x02m")); err != nil {
+		part, err := run.readPart(h.openView(), []byte("\x02m"))
+		if err != nil {
 			b.Fatal(err)
 		}
-		keys += run.part.Visited
+		keys += part.Visited
 	}
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(keys), "ns/key")
 }

@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/replica/splitkey"
 )
 
@@ -96,11 +95,11 @@ func differsMuch(before, now uint64) bool {
 	return max(before, now)-min(before, now) > max(before/8, snapshotGrowthMin)
 }
 
-// snapshotSizer renews results one at a time, at the pace of sizeMeasurer. The maintenance queue owns the fields.
+// snapshotSizer renews results one at a time. The maintenance queue owns the fields.
 type snapshotSizer struct {
 	m     *Manager
 	walks []*snapshotWalk // the first one is under way
-	timer env.Timer       // nil until it is armed for the first time
+	walk  pacedWalk
 }
 
 // snapshotWalk is the renewal of one result. While a step runs on the pool, that step owns it.
@@ -117,32 +116,26 @@ type snapshotWalk struct {
 
 func (z *snapshotSizer) add(w *snapshotWalk) {
 	if z.walks = append(z.walks, w); len(z.walks) == 1 {
-		z.submit()
+		z.startFirst()
 	}
 }
 
-func (z *snapshotSizer) submit() {
-	m, w := z.m, z.walks[0]
-	m.cfg.DiskPool.Submit(func() {
-		began := m.cfg.Env.Now()
+func (z *snapshotSizer) startFirst() {
+	w := z.walks[0]
+	z.walk.run(&z.m.cfg, func() (cost time.Duration, more bool) {
 		more, err := w.step()
 		if err != nil {
-			m.cfg.Logger.Error("failed to measure the versions of a shard", "shard", uint64(w.t.shardID), "error", err)
+			z.m.cfg.Logger.Error("failed to measure the versions of a shard", "shard", uint64(w.t.shardID), "error", err)
 		}
-		took := m.cfg.Env.Now() - began
-		m.cfg.Queue.Submit(func() { z.stepEnded(more, took) })
-	})
+		return measureTime(measurePartKeys, 0), more
+	}, z.ended)
 }
 
-func (z *snapshotSizer) stepEnded(more bool, took time.Duration) {
-	if more {
-		z.timer = z.m.cfg.Env.AfterFunc(measureTime(measurePartKeys, 0)-took, z.m.cfg.Queue, z.submit)
-		return
-	}
+func (z *snapshotSizer) ended() {
 	z.walks[0].t.sizing.queued.Store(false)
 	z.walks[0] = nil
 	if z.walks = z.walks[1:]; len(z.walks) > 0 {
-		z.submit()
+		z.startFirst()
 	}
 }
 
