@@ -72,9 +72,15 @@ func (t *transaction) chooseValidated() {
 	for i := range t.others {
 		share := &t.others[i]
 		if !share.MayWrite() && len(t.validated) < sharesInFlightMax && !s.transactions.late.has(share.Span) {
-			t.validated, t.answers[i].hasNoPart = append(t.validated, i), true
+			t.validated = append(t.validated, i)
 		}
 	}
+}
+
+// isValidated reports whether one of the other shares gets no part.
+func (t *transaction) isValidated(share int) bool {
+	_, found := slices.BinarySearch(t.validated, share)
+	return found
 }
 
 // validates reports whether the write is a decision that needs a validation.
@@ -130,7 +136,7 @@ func (a *revisionAllocator) validate() {
 		bytes.Store(t.answerBytes.Load())
 		for _, i := range t.validated {
 			share := &t.others[i]
-			t.answers[i] = shareAnswer{hasNoPart: true}
+			t.answers[i] = shareAnswer{}
 			c := shard.Command{Kind: shard.KindEvaluate, Compares: share.Compares, Then: share.Then, Else: share.Else,
 				Revision: w.revision - 1, Validation: true}
 			s.sendValidation(&c, &vouched, func(res shard.Result, err error) {
