@@ -45,15 +45,6 @@ type diskLevels map[shard.NodeID]DiskLevel
 // Disks returns the store's guard of disks.
 func (s *Store) Disks() *DiskGuard { return &s.disks }
 
-// SetFullNodes names the nodes whose disks are exhausted, and lets no shard spare them. DiskGuard.Set says more.
-func (s *Store) SetFullNodes(nodes []shard.NodeID) {
-	levels := make(diskLevels)
-	for _, node := range nodes {
-		levels[node] = DiskExhausted
-	}
-	s.disks.Set(levels)
-}
-
 // Set takes the levels of all nodes, and keeps the map. It is empty if no disk is full.
 func (g *DiskGuard) Set(levels map[shard.NodeID]DiskLevel) {
 	if len(levels) == 0 {

@@ -19,7 +19,7 @@ func TestFullDiskRefusesValues(t *testing.T) {
 	}
 	refused := []shard.Command{put("\x02k", "v"), batch(shard.BatchOp{Kind: shard.KindPut, Key: []byte("\x02k")})}
 
-	if h.store.SetFullNodes([]shard.NodeID{9, 1}); !(maintainedStore{h.store}).AnyDiskFull() {
+	if h.exhaustDisks([]shard.NodeID{9, 1}); !(maintainedStore{h.store}).AnyDiskFull() {
 		t.Error("garbage collection does not learn of the full disk")
 	}
 	for _, c := range refused {
@@ -47,7 +47,7 @@ func TestFullDiskRefusesValues(t *testing.T) {
 	}
 
 	for _, others := range [][]shard.NodeID{{9}, nil} {
-		h.store.SetFullNodes(others)
+		h.exhaustDisks(others)
 		if p := h.write(g, "\x02k", "after"); p.Err != nil {
 			t.Errorf("while the disks of %v are full: %v", others, p.Err)
 		}
@@ -150,4 +150,13 @@ func TestAddsOnAFullDisk(t *testing.T) {
 		t.Errorf("an existing counter: %+v", p)
 	}
 	h.checkIdle()
+}
+
+// exhaustDisks names the nodes whose disks are exhausted, and lets no shard spare them.
+func (h *testStore) exhaustDisks(nodes []shard.NodeID) {
+	levels := make(diskLevels)
+	for _, node := range nodes {
+		levels[node] = DiskExhausted
+	}
+	h.store.disks.Set(levels)
 }

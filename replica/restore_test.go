@@ -177,11 +177,11 @@ func TestRowsAreBoundedByDisksAndMemory(t *testing.T) {
 	h := newRestoreTest(t)
 	h.inOneTurn(beginRestore)
 	rows := restoreKeys(0, 1, shard.ValueBytesMax)
-	h.store.SetFullNodes([]shard.NodeID{1})
+	h.exhaustDisks([]shard.NodeID{1})
 	if a := h.send(h.target(), rows); !errors.As(a.Err, new(*shard.DiskFullError)) {
 		t.Errorf("on a full disk: %v", a.Err)
 	}
-	h.store.SetFullNodes(nil)
+	h.exhaustDisks(nil)
 	for range restoreBytesMax / len(rows.Value) {
 		h.send(h.target(), rows).pending(t)
 	}
