@@ -1,13 +1,5 @@
 package replica
 
-// Invariant: whatever keeps a decoded batch counts against a bound. A put of 11 bytes takes 120 once it is decoded, so
-// the encoded length alone would let a full budget take ten times its size.
-//
-//	a read within one shard        the read budget, until its reply
-//	a write that is being checked  the write budget, until write.dropDecoded; then it keeps only the encoding
-//	a batch over several shards    only the encoding while it waits, and then the window (cross_shard_window.go)
-//	the part of a transaction      the bounds of its shard (Replica.admitsPart)
-
 import (
 	"reflect"
 	"sync/atomic"
@@ -15,6 +7,14 @@ import (
 	"github.com/kiloraft/kiloraft/replica/machine"
 	"github.com/kiloraft/kiloraft/shard"
 )
+
+// Invariant: whatever keeps a decoded batch counts against a bound. A put of 11 bytes takes 120 once it is decoded, so
+// the encoded length alone would let a full budget take ten times its size.
+//
+//	a read within one shard        the read budget, until its reply
+//	a write that is being checked  the write budget, until write.dropDecoded; then it keeps only the encoding
+//	a batch over several shards    only the encoding while it waits, and then the window (backlog.go)
+//	the part of a transaction      the bounds of its shard (Replica.admitsPart)
 
 // budget bounds the outstanding requests of a node. A request that does not fit is refused at
 // once, and does not wait.

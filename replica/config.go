@@ -47,7 +47,7 @@ type RevisionClient interface {
 	// least r, that the compacted one has reached.
 	Compact(r shard.Revision, done func(compacted shard.Revision, err error))
 	// NewestKnown returns the newest revision that the oracle has named to this node, or 0. It is not below one that
-	// IsAllocated has confirmed, and it is raised before done is called (revision_floor.go).
+	// IsAllocated has confirmed, and it is raised before done is called (arrival.go).
 	NewestKnown() shard.Revision
 }
 

@@ -2,7 +2,10 @@ package replica
 
 import (
 	"slices"
+	"sync"
+	"time"
 
+	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -56,4 +59,108 @@ func (t *transaction) evaluate(batch *shard.Command, done func(shard.Response)) 
 		}
 		done(p)
 	})
+}
+
+// claims has the keys that the transactions of this node's coordinators are about to write. Another transaction that
+// expects one of them to be unchanged passes the screen, and will probably fail all the same, after it has held its
+// other keys for four log entries. So it waits for the end of the claim while it holds nothing, and begins again.
+//
+// Claims are only advice. One whose transaction hangs, because a shard is unavailable, expires.
+type claims struct {
+	mu    sync.Mutex
+	byKey map[string]*claim
+}
+
+// claim belongs to one attempt. claims.mu guards it.
+type claim struct {
+	expiresAt time.Duration
+	waiting   []*transaction
+	timer     env.Timer // while some wait
+}
+
+const (
+	claimElementsMax = 128                    // compares and operations of a transaction that claims or waits
+	claimWaitsMax    = 4                      // of one transaction, so that it cannot starve
+	claimAgeMax      = 100 * time.Millisecond // besides the round trips of a commit
+)
+
+// commitTimeMax is how long an attempt of a transaction takes at most, unless it waits for something.
+func (s *Store) commitTimeMax() time.Duration { return claimAgeMax + s.cfg.RoundTrip.Times(4) }
+
+// claimKeys claims the keys that the attempt writes, and calls next. If the attempt has a rival, it waits instead.
+func (t *transaction) claimKeys(next func()) {
+	b, s := &t.batch, t.w.r.store
+	if len(b.Compares)+len(b.Then) > claimElementsMax || !slices.ContainsFunc(b.Compares, failsAfterWrite) {
+		next()
+		return
+	}
+	x, now := &s.transactions.claims, s.cfg.Env.Now()
+	x.mu.Lock()
+	if rival := x.rivalLocked(b.Compares, now); rival != nil && t.claimWaits < claimWaitsMax {
+		t.claimWaits, t.doubted = t.claimWaits+1, nil // the rival changes other keys
+		rival.waiting = append(rival.waiting, t)
+		if rival.timer == nil {
+			rival.timer = s.cfg.Env.AfterFunc(rival.expiresAt-now, s.timerQueue, func() { s.transactions.wake(rival) })
+		}
+		x.mu.Unlock()
+		return
+	}
+	t.claim = &claim{expiresAt: now + s.commitTimeMax()}
+	for i := range b.Then {
+		if o := &b.Then[i]; o.IsWrite() && o.End == nil {
+			x.byKey[string(o.Key)] = t.claim
+		}
+	}
+	x.mu.Unlock()
+	next()
+}
+
+func (x *claims) rivalLocked(compares []shard.Compare, now time.Duration) *claim {
+	for _, compare := range compares {
+		if c := x.byKey[string(compare.Key)]; c != nil && now < c.expiresAt && failsAfterWrite(compare) {
+			return c
+		}
+	}
+	return nil
+}
+
+// failsAfterWrite reports whether a compare of one key that holds now is likely to fail once the key is written.
+func failsAfterWrite(x shard.Compare) bool {
+	if x.Kind != shard.ComparePredicate {
+		return x.Kind != shard.ComparePresent && x.Kind != shard.CompareUnchanged
+	}
+	p := x.Predicate
+	survives := p.Field == shard.FieldLease || (p.Field == shard.FieldCreateRevision && p.Number != 0)
+	return !survives && p.Accepts&shard.Greater == 0
+}
+
+// releaseKeys ends the claim of the attempt, if it has one.
+func (t *transaction) releaseKeys() {
+	c, all := t.claim, &t.w.r.store.transactions
+	if c == nil {
+		return
+	}
+	t.claim = nil
+	all.claims.mu.Lock()
+	for i := range t.batch.Then {
+		if key := t.batch.Then[i].Key; all.claims.byKey[string(key)] == c {
+			delete(all.claims.byKey, string(key))
+		}
+	}
+	all.claims.mu.Unlock()
+	all.wake(c)
+}
+
+// wake lets the transactions that wait for a claim begin again.
+func (x *transactions) wake(c *claim) {
+	x.claims.mu.Lock()
+	waiting, timer := c.waiting, c.timer
+	c.waiting, c.timer = nil, nil
+	x.claims.mu.Unlock()
+	if timer != nil {
+		timer.Stop()
+	}
+	for _, t := range waiting {
+		x.queue.Submit(t.begin)
+	}
 }

@@ -24,12 +24,12 @@
 // In the order of its steps:
 //
 //	execute.go:       Store.execute             decode the command
-//	permit.go:        Store.permit              check a client's command against its user's rights (rights.go)
+//	permit.go:        Store.permit              check a client's command against its user's rights (permit.go)
 //	execute.go:       Store.admit               check leader, epoch, term and span
 //	write.go:         Store.write               check disks (full_disk.go), take the budget, register on the stream
 //	updates.go:       write.checkUpdates        only where space is short: refuse the puts that are no updates
-//	allocate.go:      revisionAllocator.add     wait for the next batch of writes
-//	allocate.go:      revisionAllocator.advance allocate revisions, check leases, read the keys
+//	write_pipeline.go:      revisionAllocator.add     wait for the next batch of writes
+//	write_pipeline.go:      revisionAllocator.advance allocate revisions, check leases, read the keys
 //	write.go:         write.propose             propose, in the attempt's term only
 //	state_machine.go: stateMachine.Apply        on every replica, once a quorum has the entry
 //	write.go:         write.done, write.finish  answer
@@ -58,7 +58,7 @@
 // gets a NotLeaderError. A transaction that goes from shard to shard waits only a few times.
 // Closed replicas also count keys together, without a request (local_read.go).
 // No read writes to the log.
-// A stale read takes the newest revision that is closed, if that is recent (read_stale.go).
+// A stale read takes the newest revision that is closed, if that is recent (local_read.go).
 //
 // The first page of a scan of the latest state returns a revision that has its state, and the
 // client reads later pages at it. For a scan over several shards the client asks for the newest
@@ -69,19 +69,19 @@
 // A count is a scan that returns a number. Each replica of some size keeps an index in memory (package keycount), from which it
 // counts at any retained revision. Only the segments at the two ends of the range are walked.
 //
-//	count_index.go:   stateMachine.recordCounts  passes the creates and deletes of a turn to the index
-//	read_count.go:    read.count                 adds segments, walks gaps, or waits for a build
+//	count.go:   stateMachine.recordCounts  passes the creates and deletes of a turn to the index
+//	count.go:    read.count                 adds segments, walks gaps, or waits for a build
 //
 // # A transaction
 //
 // A batch whose keys lie in several shards is coordinated by the leader of one of them. The comment of
 // transaction.go explains the protocol. A batch that can only read is read at one revision, without locks
 // (evaluate.go). A shard that a transaction only reads gets no log entry (validate.go), and parts that only add may share
-// their counters (shared_counters.go). Appends are ranges until they are applied (shard/append.go, future_stamps.go).
+// their counters (shared_counters.go). Appends are ranges until they are applied (shard/append.go, range_width.go).
 //
 // The leader screens the compares of a batch before it holds a key or takes a revision (screen.go). Transactions that
-// contend for keys across shards wait for each other at their coordinators (claims.go). Transactions starve no
-// other write (precedence.go) and no read (read_blocked.go). A client's slow transaction may reserve the keys on which it
+// contend for keys across shards wait for each other at their coordinators (contention.go). Transactions starve no
+// other write (blocked.go) and no read (blocked.go). A client's slow transaction may reserve the keys on which it
 // keeps conflicting (key_reservation.go).
 //
 // # A large delete
@@ -97,7 +97,7 @@
 // # A merge
 //
 // The leader of a shard absorbs its right neighbour, whose replicas are on the same nodes. merge.go explains the protocol and has
-// that leader's steps. merge_participants.go has those of right's leader and of each node, and pin.go what a node promises.
+// that leader's steps. merge.go has those of right's leader and of each node, and merge.go what a node promises.
 //
 // # Overload
 //
@@ -110,7 +110,7 @@
 // # Invariants
 //
 //   - A client's command is checked against its user's rights before anything is read. A kind without a rule needs root.
-//   - A client never supersedes the open stream of a node, and a user only its own, unless it is root (sessions.go).
+//   - A client never supersedes the open stream of a node, and a user only its own, unless it is root (stream.go).
 //   - A write is proposed in the term that its attempt is meant for, or never. Apply refuses a
 //     revision that is not above the shard's last one, and an epoch that is not current, alike on
 //     every replica.

@@ -1,5 +1,13 @@
 package replica
 
+import (
+	"bytes"
+	"slices"
+	"time"
+
+	"github.com/kiloraft/kiloraft/shard"
+)
+
 // # The simple case
 //
 // A client's transaction holds nothing while its function runs, and begins again if a key that it has read has changed.
@@ -12,7 +20,7 @@ package replica
 // # The rule
 //
 // Before its next snapshot, the transaction may reserve the keys of its conflicts (shard.KindReserve). A reservation is
-// a precedence (precedence.go) that also holds up the writes which leave no part. Only a write that names an age
+// a precedence (blocked.go) that also holds up the writes which leave no part. Only a write that names an age
 // passes, if that is not younger: the transaction's own commit does. So do reads, compares and the ends of leases.
 //
 //	reservationRequested   the request waits like a write: for older reservations of its keys, and for those that drain
@@ -36,14 +44,6 @@ package replica
 // Whoever may hold a part gives way to a reservation, as to any precedence. A write that waits for one has no
 // precedence meanwhile. Commits and requests wait only for older reservations, and requests also for writes that have
 // waited before. Each of these waits has a time limit.
-
-import (
-	"bytes"
-	"slices"
-	"time"
-
-	"github.com/kiloraft/kiloraft/shard"
-)
 
 // keyReservation is the precedence of a client's transaction on a key or a range: usually called a shared lock with a
 // timeout. blockedQueue.mu guards state, until and waiters.

@@ -1,5 +1,18 @@
 package replica
 
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/kiloraft/kiloraft/raftgroup"
+	"github.com/kiloraft/kiloraft/replica/machine"
+	"github.com/kiloraft/kiloraft/router"
+	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage"
+)
+
 // A merge removes the border between two shards whose replicas are on the same nodes. No data moves: left absorbs right,
 // and each node's replica of left takes over the keys that its replica of right has stored.
 //
@@ -33,18 +46,6 @@ package replica
 // right guesses neither from a timeout nor from descriptors. Commit and abort may both be in the log; the first one decides.
 //
 // Left stays aborted until the thaw is answered. So each new leader knows that right may be frozen, and goes on.
-
-import (
-	"cmp"
-	"errors"
-	"fmt"
-	"time"
-
-	"github.com/kiloraft/kiloraft/raftgroup"
-	"github.com/kiloraft/kiloraft/replica/machine"
-	"github.com/kiloraft/kiloraft/router"
-	"github.com/kiloraft/kiloraft/shard"
-)
 
 const (
 	// mergeTimeout bounds the time from the begin of a merge to the proposal of its commit. Right is frozen for about that long at most.
@@ -348,4 +349,144 @@ func (m *mergeRun) goesOn(step mergeStep) bool {
 		m.r.resumeMerge()
 	}
 	return m.step == step
+}
+
+// This file has what the others do for the leader of a merge: right's leader, each node, and each replica of left.
+
+// serveFreeze proposes a KindFreeze once the shard's transactions have ended.
+func (r *Replica) serveFreeze(q *shard.Request, c *shard.Command, reply func(shard.Response)) {
+	id, target, freeze := q.ID, q.Target, *c
+	if !r.changeInFlight.CompareAndSwap(false, true) {
+		r.store.fail(id, shard.ErrBusy, reply)
+		return
+	}
+	r.withoutTransactions(func(ended func(error)) {
+		freeze.Revision = r.store.NewestRevision()
+		r.proposeInternal(target.Term, target.EpochVersion, &freeze, func(res raftgroup.Result, err error) { ended(cmp.Or(err, res.Err)) })
+	}, func(err error) {
+		r.changeInFlight.Store(false)
+		reply(shard.Response{ID: id, Err: r.withAddress(err)})
+	})
+}
+
+// checkFrozen refuses a command that a frozen shard does not serve. It saves the command the way to where that is decided.
+func checkFrozen(d *shard.Descriptor, c *shard.Command) error {
+	if !d.IsFrozen() {
+		return nil
+	}
+	return machine.RefusalWhileFrozen(c.Kind)
+}
+
+// serveMergeReady answers a KindMergeReady. Applied entries are not synced, so without the sync a crash could take the freeze back.
+func (s *Store) serveMergeReady(id uint64, c *shard.MergeCommand, reply func(shard.Response)) {
+	_, ready := s.readyToMerge(c.ID, c.Right.ID)
+	answer := func() { reply(shard.Response{ID: id, Result: shard.Result{Found: ready}}) }
+	if !ready {
+		answer()
+		return
+	}
+	s.cfg.DiskPool.Submit(func() {
+		if err := s.cfg.Engine.CommitSync(s.cfg.Engine.NewBatch(), 0, answer); err != nil {
+			s.fail(id, shard.ErrUnavailable, reply)
+		}
+	})
+}
+
+// mergedSize is the estimate of a shard after the commit of a merge.
+type mergedSize struct{ keys, bytes uint64 }
+
+// mergeCommitted is called after the operation that has absorbed right, before its batch is committed.
+func (m stateMachine) mergeCommitted(right *shard.Descriptor) {
+	if m.merged == nil {
+		m.merged = new(mergedSize)
+		m.merged.keys, m.merged.bytes = m.Estimate()
+	}
+	m.counts.Close() // it has left's former span
+	if r, ok := m.store.replicas.get(right.ID); ok {
+		m.tracker.Absorb(r.tracker)
+		keys, bytes := r.Estimate()
+		m.merged.keys, m.merged.bytes = m.merged.keys+keys, m.merged.bytes+bytes
+	}
+}
+
+// mergePublished is called after a batch that has changed the descriptor, during the write of the seqlock.
+func (m stateMachine) mergePublished() {
+	if m.merged != nil {
+		m.tracker.SpanChanged(m.merged.keys, m.merged.bytes)
+		m.merged = nil
+	}
+}
+
+// A node that has answered that it is ready for a merge must keep the right shard's frozen data, because its left replica may apply
+// the commit at any later time. So the frozen replica is pinned while the left one is open with the same merge. A pinned replica gets
+// no snapshot, and is not erased (raftgroup/merge.go).
+//
+// A pin is no state of its own. It follows from the two published descriptors, so a restart restores it, and nothing has to release
+// it. A replica that is not frozen yet needs none: the node has not been ready, and a snapshot may be its only way to the freeze.
+//
+// Two things could begin just before the pin, and end after the answer:
+//
+//   - A snapshot of the right shard. It is reserved under the lock that readyToMerge takes, and the node is not ready while it is.
+//   - The erasure of the right replica. That replica stops before it looks for a pin, and readyToMerge looks at it after the left one.
+//     So either the replica finds the pin, or readyToMerge finds it stopped.
+
+// Pinned is the raft host's Config.Pinned.
+func (s *Store) Pinned(id shard.ID) bool {
+	right := s.publishedDescriptor(id)
+	if right == nil || !right.IsFrozen() {
+		return false
+	}
+	left := s.publishedDescriptor(right.Merge.ID.Left)
+	return left != nil && left.Merge.Is(shard.MergeOpen, right.Merge.ID)
+}
+
+// publishedDescriptor returns the descriptor of a shard's replica, or nil if the node has no initialized one.
+func (s *Store) publishedDescriptor(id shard.ID) *shard.Descriptor {
+	if r, ok := s.replicas.get(id); ok {
+		return r.descriptor.Load()
+	}
+	return nil
+}
+
+// absorbedBy returns the shard whose pinned replica the installation of a snapshot absorbs, or 0.
+func (s *Store) absorbedBy(snapshot *shard.Descriptor) shard.ID {
+	left := s.publishedDescriptor(snapshot.ID)
+	if left == nil || !storage.ProvesCommit(snapshot, left) {
+		return 0
+	}
+	if right := s.publishedDescriptor(left.Merge.Right); right == nil || !right.Merge.Is(shard.MergeFrozen, left.Merge.ID) {
+		return 0
+	}
+	return left.Merge.Right
+}
+
+// readyToMerge reports whether the node has both replicas of a merge, the left one open and the right one frozen, and returns the
+// state of the right one. That replica is pinned from then on. The caller syncs the WAL before it tells anybody.
+func (s *Store) readyToMerge(id shard.MergeID, rightID shard.ID) (right storage.ReplicaState, ready bool) {
+	g := &s.reservations
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if left, runs := s.runningState(id.Left); !runs || !left.Descriptor.Merge.Is(shard.MergeOpen, id) {
+		return right, false
+	}
+	if _, reserved := g.snapshots[rightID]; reserved {
+		return right, false
+	}
+	right, runs := s.runningState(rightID)
+	return right, runs && right.Descriptor.IsFrozen() && right.Descriptor.Merge.ID == id
+}
+
+// runningState returns the published state of a shard's replica, if that is a member and has not stopped. A state is published
+// before its descriptor, which pins look at, so the two must agree.
+func (s *Store) runningState(id shard.ID) (state storage.ReplicaState, ok bool) {
+	r, found := s.replicas.get(id)
+	if !found {
+		return state, false
+	}
+	d := r.descriptor.Load()
+	if state, ok = r.State(); !ok || d == nil || d.Epoch != state.Descriptor.Epoch {
+		return state, false
+	}
+	_, member := d.Replica(r.replicaID)
+	return state, member && !r.seq.stopped.Load()
 }

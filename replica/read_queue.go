@@ -13,7 +13,7 @@ import (
 // no get or batch waits behind the pages of many large lists. A batch with a range counts as a scan. It may pass
 // millions of deleted keys, and the pool of batches would start one such walk after the other, until no CPU is left.
 //
-// The queue is bounded by the store's budget for reads. backlog_read.go orders it when reads wait long.
+// The queue is bounded by the store's budget for reads. backlog.go orders it when reads wait long.
 type readQueue struct {
 	store     *Store
 	gets      lookupQueue[*read]

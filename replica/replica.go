@@ -56,7 +56,7 @@ type Replica struct {
 	published   storage.ReplicaState
 	initialized bool
 
-	takeOver       atomic.Uint64 // the number of its last one (revision_floor.go)
+	takeOver       atomic.Uint64 // the number of its last one (arrival.go)
 	allocator      revisionAllocator
 	blocked        blockedQueue
 	widthChecks    widthQueue

@@ -1,5 +1,13 @@
 package replica
 
+import (
+	"slices"
+	"sync"
+
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
 // # The simple case
 //
 // A part holds its counters until its transaction is decided. So transfers between two busy counters in different
@@ -24,16 +32,8 @@ package replica
 //     the revision before the decision, as for a retry.
 //   - A decision must know whether an add fails. A part shares only counters that no order of adds lets overflow
 //     (shard.LeaveRoomToShare).
-//   - There may always be such a part, so other writes need precedence (precedence.go) and reads a revision
-//     (read_blocked.go), as beside any stream of transactions.
-
-import (
-	"slices"
-	"sync"
-
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/shard"
-)
+//   - There may always be such a part, so other writes need precedence (blocked.go) and reads a revision
+//     (blocked.go), as beside any stream of transactions.
 
 // counterPair is the anchor of a transaction, and the first counter of a share that only adds.
 type counterPair struct{ anchor, counter string }

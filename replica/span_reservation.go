@@ -13,7 +13,7 @@ import (
 //
 // Invariant: no reserved span overlaps another one, or the span of another shard's replica. The
 // installation of a snapshot clears its span first, and would remove the other replica's data. The one
-// exception is a replica that the installation absorbs (pin.go).
+// exception is a replica that the installation absorbs (merge.go).
 type spanReservations struct {
 	mu        sync.Mutex
 	snapshots map[shard.ID]shard.Span // of snapshots that are being received

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -43,7 +44,7 @@ import (
 // Step 1 asks the oracle only for a client, which could name a future revision and so make other watches miss events. The
 // router of a node names only revisions that it has got from the cluster.
 //
-// The parts of large deletes are exceptions that the feed keeps (watch_barriers.go). A merge ends the feeds of both shards: right's when it is
+// The parts of large deletes are exceptions that the feed keeps. A merge ends the feeds of both shards: right's when it is
 // frozen, because left may write its keys from then on.
 //
 // Invariant: a closed revision is published after all events up to it that are not held, and never for a span that a split or a merge
@@ -139,7 +140,7 @@ func (x *feedSource) Start(f *feed.Feed) {
 			return
 		}
 		// In a quiet cluster the closed revision spares the first question. One from an earlier leader may be above
-		// what this node knows (revision_floor.go).
+		// what this node knows (arrival.go).
 		x.confirmed = min(x.r.closed.ByLeader(x.target.EpochVersion), x.r.store.NewestRevision())
 		x.publish()
 	}, f.End)
@@ -291,4 +292,58 @@ func (x *feedSource) end(err error) {
 	x.withoutParts.Store(false)
 	x.r.source.CompareAndSwap(x, nil)
 	x.feed.End(err)
+}
+
+// feedBarriers tells a feed of the parts of large deletes. These do not keep the shard from closing. Each is a feed.Barrier from its prepare
+// to the last step of its sweep, on all keys that it may write. Swept keys stay held: their events are read from the disk, in one piece.
+//
+// It belongs to the group's turn.
+type feedBarriers struct {
+	parts    []*shard.Part
+	barriers []*feed.Barrier // of parts; published, so never modified
+	// floor is not below the revision of any sweep that has taken a step. Events up to it are not published.
+	floor shard.Revision
+}
+
+func isLargeDelete(p *shard.Part) bool { return p.Prepare.DeletesAll() }
+
+// stepping is called before a step is applied to the parts. The same batch may end its sweep.
+func (b *feedBarriers) stepping(parts []*shard.Part) {
+	for _, p := range parts {
+		if p.IsSweep() {
+			b.floor = max(b.floor, p.SweepRevision())
+		}
+	}
+}
+
+// update returns the barriers of the parts. They are the same pointers as before if only cursors have moved.
+func (b *feedBarriers) update(parts []*shard.Part) []*feed.Barrier {
+	var large []*shard.Part
+	for _, p := range parts {
+		if isLargeDelete(p) {
+			large = append(large, p)
+		}
+	}
+	if !slices.EqualFunc(large, b.parts, haveSameBarrier) {
+		b.parts, b.barriers = large, nil
+		for _, p := range large {
+			b.barriers = append(b.barriers, barrierOf(p))
+		}
+	}
+	return b.barriers
+}
+
+func haveSameBarrier(a, b *shard.Part) bool {
+	return a.Attempt() == b.Attempt() && a.Last == b.Last && a.IsSweep() == b.IsSweep()
+}
+
+func barrierOf(p *shard.Part) *feed.Barrier {
+	barrier := &feed.Barrier{UpTo: p.Last}
+	for _, r := range p.Prepare.WrittenKeys() {
+		if r.End == nil {
+			r.End = append(slices.Clip(r.Start), 0)
+		}
+		barrier.Spans = append(barrier.Spans, shard.Span(r))
+	}
+	return barrier
 }

@@ -1,7 +1,7 @@
 package server
 
 // The caller of a client stream is identified once, when the stream begins. The store checks each command against its rights
-// (replica/rights.go). This file ends the stream when the caller loses a right, so that no later frame is executed or sent.
+// (replica/permit.go). This file ends the stream when the caller loses a right, so that no later frame is executed or sent.
 // The client then opens another stream, on which its requests and watches are checked anew.
 
 import (

@@ -53,7 +53,7 @@
 //	                 group                                 call has failed
 //
 // Only the lease depends on a clock. A write that relies on an Arrival may get its revision from an oracle that has
-// been deposed since, which replica/revision_floor.go makes safe.
+// been deposed since, which replica/arrival.go makes safe.
 //
 // # Whom to call
 //
