@@ -126,7 +126,7 @@ func (s *Store) learnRevision(r shard.Revision) {
 // Execute carries out one request of the stream; see Store.Execute. On a stream that is closed
 // or superseded a write gets ErrDropped. The commands of watches get any number of replies (shard.KindWatch).
 func (st *Stream) Execute(q shard.Request, reply func(shard.Response)) {
-	st.store.execute(&q, st.trusted, st, reply)
+	st.store.receive(&q, st.trusted, st, reply)
 }
 
 // PauseWatches stops the events of the stream's watches, or lets them go on. It may be called by a reply.
