@@ -40,7 +40,7 @@ import (
 func (w *write) arrive(q *shard.Request, st *Stream) {
 	var voucher shard.Voucher
 	// A voucher may be older than a revision that an earlier leader has closed.
-	if st != nil && st.trusted && w.r.isInformed() {
+	if st != nil && st.trusted && w.r.knowsClosedRevision() {
 		voucher = shard.Voucher{Node: q.VoucherNode, Epoch: q.VoucherEpoch}
 	}
 	w.arriveWith(voucher)
@@ -175,8 +175,12 @@ func (t *takeOvers) inform(takeOver uint64) { t.informed.Store(max(t.informed.Lo
 // noteTakeOver is called before the leader admits writes in its new term or span.
 func (r *Replica) noteTakeOver() { r.takeOver.Store(r.store.takeOvers.last.Add(1)) }
 
-// isInformed reports whether no earlier leader has closed this one's keys above the node's newest revision.
-func (r *Replica) isInformed() bool { return r.takeOver.Load() <= r.store.takeOvers.informed.Load() }
+// knowsClosedRevision reports whether the node has asked the oracle since this replica became the leader of its present
+// span. For example, the old leader has told a watch that revision 90 is complete, and this node knows only 80. A
+// deposed oracle could still give a write revision 85, which the watch would miss.
+func (r *Replica) knowsClosedRevision() bool {
+	return r.takeOver.Load() <= r.store.takeOvers.informed.Load()
+}
 
 // leadsPart reports whether an informed leader on this node has the part of a transaction in the shard of a key.
 func (s *Store) leadsPart(key []byte, attempt shard.AttemptID) bool {
@@ -186,7 +190,7 @@ func (s *Store) leadsPart(key []byte, attempt shard.AttemptID) bool {
 	}
 	state, _ := r.State()
 	l := r.leadership.Load()
-	return state.Part(attempt) != nil && l.Leading && l.Term == state.AppliedTerm && r.isInformed()
+	return state.Part(attempt) != nil && l.Leading && l.Term == state.AppliedTerm && r.knowsClosedRevision()
 }
 
 // newestSeen returns the newest revision that the clients of the batch have seen.
