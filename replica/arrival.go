@@ -8,18 +8,20 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
+// arrive notes the arrival of a write that its leader has admitted. The arrival can prove that the oracle still led, and
+// so spares the write a round trip.
+//
 // # The simple case
 //
 // A batch asks for its revisions, and a roll call confirms the oracle afterwards (package revision). That takes as long
 // as the batch's replication, and the next batch waits for both.
 //
-// # The rule
-//
-// A write must follow only the writes that were acknowledged before it began. So it is enough that the oracle had no
+// But a write must follow only the writes that were acknowledged before it began. So it is enough that the oracle had no
 // successor at some moment after that, however long before the allocation. Each write notes what can prove this
 // (rollcall.Arrival):
 //
-//   - A node that passes a write on includes a voucher. Two nodes are a quorum of three, so that needs no message.
+//   - A node that passes a write on includes a voucher. For example, nodes A, B and C have the meta shard, and A leads
+//     both it and the write's shard. With B's voucher, two of the three follow A, so that needs no message.
 //   - Any other write notes the number of the next roll call. Between zones it waits for the answer before it joins a
 //     batch, so that it delays no other write. A transaction lets the call overlap with its prepares.
 //
@@ -28,15 +30,30 @@ import (
 //
 // # What breaks
 //
-// The oracle may have been deposed since the arrival, and its successor has allocated larger revisions. To clients that
-// looks like a write that got its revision on arrival, and was slow. But a leader waits for such a write before it
-// closes its shard, and it has not waited for this one. So the revision must be above all closed revisions.
-// Where the node does not know them, the write needs a later arrival: once the oracle is confirmed for a moment after a
-// revision was closed, its next revision is above that one.
+// The oracle may have been deposed since the arrival. For example, its next revision is 85, and its successor has
+// allocated up to 90. To clients that looks like a write that got revision 85 on arrival, and was slow. But a leader
+// waits for such a write before it closes its shard up to 90, and it has not waited for this one. A running watch, a
+// backup, a standby, the end of a lease and a read at 90 all rely on the closed revision, and would miss the write.
 //
-// A write may still get a revision below the start of a watch that began after it, as a slow write may.
-
-// arrive notes the arrival of a write that its leader has admitted.
+// # The rule
+//
+// Invariant: a write's revision is above every revision up to which a leader has closed its keys.
+//
+//   - This leader closes its shard only up to revisions that its node knows (assertKnown). So it asks for revisions
+//     above the newest of these, the floor: 90 in the example. A deposed oracle has none above a successor's, and then
+//     needs the roll call, which fails.
+//   - The node may not know how far an earlier leader, or that of a merged neighbour, has closed the keys. So after it
+//     has taken them over, it accepts no voucher until it is informed: it has learned the newest revision from a
+//     confirmed oracle (knowsClosedRevision).
+//   - Nor does it know how far other nodes have closed their shards. So unless informed leaders on this node have all
+//     parts of a transaction, that needs a roll call once the parts exist.
+//
+// In the last two cases the write gets a later arrival. Once the oracle is confirmed for a moment after a revision was
+// closed, its next revision is above that one.
+//
+// The revision is also above all that the write's client has seen, because a retry looks for its first attempt only
+// there. A write may still get a revision below the start of a watch that began after it, as a slow write may
+// (watch_start.go).
 func (w *write) arrive(q *shard.Request, st *Stream) {
 	var voucher shard.Voucher
 	// A voucher may be older than a revision that an earlier leader has closed.
@@ -133,25 +150,6 @@ func (s *Store) oracleTerm() uint64 {
 	}
 	return 0
 }
-
-// A write may get its revision from an oracle that was confirmed when the write arrived, and has been
-// deposed since. The revision is then below those of the successor. The write must not be lost to a running watch, a
-// backup, a standby, the end of a lease or a read at a revision, which all rely on the shard being closed up to some
-// revision.
-//
-// Invariant: a write's revision is above every revision up to which a leader has closed its keys.
-//
-//   - This leader closes its shard only up to revisions that its node knows (assertKnown). So it asks for revisions
-//     above the newest of these, the floor. A deposed oracle has none above a successor's, and then needs the roll
-//     call, which fails.
-//   - The node may not know how far an earlier leader, or that of a merged neighbour, has closed the keys. So after it
-//     has taken them over, it accepts no voucher until it is informed: it has learned the newest revision from a
-//     confirmed oracle (closedNode.AskOracle).
-//   - Nor does it know how far other nodes have closed their shards. So unless informed leaders on this node have all
-//     parts of a transaction, that needs a roll call once the parts exist.
-//
-// The revision is also above all that the write's client has seen, because a retry looks for its first attempt only
-// there.
 
 // assertKnown panics unless the node knows a revision up to which this leader closes its shard. It is called where a
 // closed revision is published, and before the leader waits for its writes: those that it does not wait for rely on the floor.

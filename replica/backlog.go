@@ -12,12 +12,40 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
+// waitOutcome says how a request has left a backlog.
+//
+// # The simple case
+//
 // Requests wait for a node's CPUs and disks in three places: reads in the readQueue, writes in the revisionAllocator of
-// their replica, and batches over several shards in the store's window. Each place serves in
-// the order of arrival until a backlog forms, which then moves to an overload.Queue.
+// their replica, and batches over several shards in the store's window. Each place serves in the order of arrival.
+//
+// # What breaks
+//
+// Under overload, one client's 100,000 requests would stand before another's single get, and the node would work on
+// requests whose callers have left. Nor can a proposed write be dropped or overtaken, and a raft worker applies a whole
+// batch before it turns to its other groups, including the meta shard.
+//
+// # The rule
+//
+// Once a backlog forms, it moves to an overload.Queue, which is fair among callers.
+//
+//   - Reads move there when the oldest has waited for readBacklogAfter (readBacklog).
+//   - A node limits its flights to the work that it completes in about flightTime (flightLimit). For example, if flights
+//     with a cost of 10,000 take 400 ms, the limit falls to about 5,000. The other writes wait in the backlog of their
+//     replica (writeBacklog). A replica never waits for the flights of another one, which may have lost its quorum. It
+//     only takes smaller batches. Round trips and syncs add to flightTime, because a smaller flight would pay them too.
+//   - A batch over several shards waits on its coordinator, before it begins (crossShardBatch).
 //
 // Invariant: a request is dropped only before it has had an effect, and it gets ErrBusy. So dropping a request whose
 // caller is in fact still waiting costs only a retry.
+type waitOutcome uint8
+
+const (
+	notBacklogged waitOutcome = iota
+	waitedBriefly
+	waitedLong   // which is evidence of congestion
+	waitedInVain // its caller has left
+)
 
 // callerOf returns the caller of a stream's requests. The store's own requests have no stream.
 func (s *Store) callerOf(st *Stream) *overload.Caller {
@@ -68,16 +96,6 @@ func (st *Stream) reportCongestion() {
 		st.peer.OnCongestion()
 	}
 }
-
-// waitOutcome says how a request has left a backlog.
-type waitOutcome uint8
-
-const (
-	notBacklogged waitOutcome = iota
-	waitedBriefly
-	waitedLong   // which is evidence of congestion
-	waitedInVain // its caller has left
-)
 
 // noteWait records that a request has left a backlog.
 func (s *Store) noteWait(waited time.Duration, abandoned bool) waitOutcome {
@@ -180,13 +198,6 @@ func (b *readBacklog) take(waiting *fifo[*read], taken []*read, n int) []*read {
 func (rd *read) Abandoned() (at time.Duration, ok bool) {
 	return rd.stream.abandoned(rd.id)
 }
-
-// A proposed write cannot be dropped or overtaken, and a raft worker applies a whole batch before it turns to its other
-// groups, including the meta shard. So a node limits its flights to the work that it completes in about flightTime.
-// The other writes wait in the backlog of their replica. A replica never waits for the flights of another
-// one, which may have lost its quorum. It only takes smaller batches.
-//
-// Round trips and syncs add to flightTime, because a smaller flight would pay them too.
 
 const (
 	flightTime = 200 * time.Millisecond

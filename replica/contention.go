@@ -9,9 +9,28 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// recheck answers the caller if a compare fails, before the attempt holds any key, and calls next otherwise. A prepare
-// would find that out, too, but each loser in turn would hold the keys for two log entries. Where the transaction has
-// met another one, that has probably changed the keys.
+// recheck answers the caller if a compare fails, before the attempt holds any key, and calls next otherwise.
+//
+// # The simple case
+//
+// A prepare evaluates the compares of its share, so a transaction finds out by itself that it has lost a race.
+//
+// # What breaks
+//
+// Suppose that 20 transactions expect version 3 of one key, and each writes keys in other shards, too. Only one can
+// succeed. But each of the 19 losers in turn would hold the key for two log entries, and its other keys for four.
+//
+// # The rule
+//
+// An attempt that is likely to lose finds that out while it holds nothing.
+//
+//   - Where the transaction has met another one, that has probably changed the keys. So the compares of that shard are
+//     read first. Otherwise they are screened (screen.go).
+//   - While the winner has yet to write version 4, the others still pass the screen. So an attempt claims the keys that
+//     it is about to write. Another one on this node that expects one of them to be unchanged waits for the end of the
+//     claim, and begins again.
+//
+// Claims are only advice. One whose transaction hangs, because a shard is unavailable, expires.
 func (t *transaction) recheck(next func()) {
 	claim := func() { t.claimKeys(next) }
 	switch w := t.w; {
@@ -61,11 +80,7 @@ func (t *transaction) evaluate(batch *shard.Command, done func(shard.Response)) 
 	})
 }
 
-// claims has the keys that the transactions of this node's coordinators are about to write. Another transaction that
-// expects one of them to be unchanged passes the screen, and will probably fail all the same, after it has held its
-// other keys for four log entries. So it waits for the end of the claim while it holds nothing, and begins again.
-//
-// Claims are only advice. One whose transaction hangs, because a shard is unavailable, expires.
+// claims has the keys that the transactions of this node's coordinators are about to write; see transaction.recheck.
 type claims struct {
 	mu    sync.Mutex
 	byKey map[string]*claim

@@ -12,18 +12,27 @@ import (
 	"github.com/kiloraft/kiloraft/storage"
 )
 
-// A page of a count ends after it has walked this many gaps or keys, so that it takes no longer than a page of rows.
-const (
-	pageGapsMax       = 16
-	pageWalkedKeysMax = 16 << 10
-)
-
-var errIndexNotBuilt = errors.New("the count waits for a build of the index")
-
 // count counts keys from the start of a span within the shard. resume is the start of what it has not counted, or nil.
 //
-// The index may be ahead of the view. That does no harm: a read at a revision is served only when its range can get no further
-// change up to that revision, and the index has each change before the view does.
+// # The simple case
+//
+// A count is a scan that returns a number: it walks the keys. A small replica does just that.
+//
+// # What breaks
+//
+// Each page of a list in etcd's API reports how many keys are left. A list of 100,000 keys in pages of 500 would walk
+// ten million keys for that.
+//
+// # The rule
+//
+// A replica of some size keeps an index (indexIfLarge), which follows each batch that it applies (recordCounts). Package
+// keycount explains it. With segments of 2,048 keys, a count of those 100,000 keys adds up about 48 numbers, and walks
+// only the two segments that its bounds cut. If keys have no segment yet, as after a split, the count waits for a build
+// or goes to the leader (awaitIndex).
+//
+// The index may be ahead of the view. That does no harm: a read at a revision is served only when its range can get no
+// further change up to that revision, and the index has each change before the view does. For example, a count at
+// revision 90 leaves out the create at 92 that the index has already recorded.
 func (rd *read) count(v view, span shard.Span, at shard.Revision) (keys uint64, resume []byte, err error) {
 	r := rd.r
 	x := r.counts.Index()
@@ -49,6 +58,14 @@ func (rd *read) count(v view, span shard.Span, at shard.Revision) (keys uint64, 
 	}
 	return keys, resume, err
 }
+
+// A page of a count ends after it has walked this many gaps or keys, so that it takes no longer than a page of rows.
+const (
+	pageGapsMax       = 16
+	pageWalkedKeysMax = 16 << 10
+)
+
+var errIndexNotBuilt = errors.New("the count waits for a build of the index")
 
 // mayLeaveToLeader reports whether another replica leads. Placement prefers leaders whose indexes are complete. A stale
 // read must not depend on another node.

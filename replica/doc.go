@@ -23,18 +23,17 @@
 //
 // In the order of its steps:
 //
-//	execute.go:       Store.execute             decode the command
-//	permit.go:        Store.permit              check a client's command against its user's rights (permit.go)
-//	execute.go:       Store.admit               check leader, epoch, term and span
-//	write.go:         Store.write               check disks (full_disk.go), take the budget, register on the stream
-//	updates.go:       write.checkUpdates        only where space is short: refuse the puts that are no updates
-//	write_pipeline.go:      revisionAllocator.add     wait for the next batch of writes
-//	write_pipeline.go:      revisionAllocator.advance allocate revisions, check leases, read the keys
-//	write.go:         write.propose             propose, in the attempt's term only
-//	state_machine.go: stateMachine.Apply        on every replica, once a quorum has the entry
-//	write.go:         write.done, write.finish  answer
-//
-// write_pipeline.go has the picture of its states, and explains why revisions are in real-time order.
+//	execute.go:        Store.execute             decode the command
+//	permit.go:         Store.permit              check a client's command against its user's rights
+//	execute.go:        Store.admit               check leader, epoch, term and span
+//	execute.go:        Replica.serve             choose the code for the command's kind
+//	write.go:          Store.write               check disks (full_disk.go), take the budget, register on the stream
+//	updates.go:        write.checkUpdates        only where space is short: refuse the puts that are no updates
+//	write_pipeline.go: revisionAllocator.add     wait for the next batch of writes
+//	write_pipeline.go: revisionAllocator.advance allocate revisions, check leases, read the keys
+//	write.go:          write.propose             propose, in the attempt's term only
+//	state_machine.go:  stateMachine.Apply        on every replica, once a quorum has the entry
+//	write.go:          write.done, write.finish  answer
 //
 // # A read
 //
@@ -49,63 +48,58 @@
 //
 // # A read at a revision
 //
-// Revisions strictly increase along a shard's log. So a replica whose last revision is not below R
-// has everything that can be read at R, and serves the read without asking other replicas, whether
-// it leads or not. If its last revision is below R, the leader waits for its own writes that may
-// have a revision up to R, and then serves the read like one of the latest state
-// (read_at_revision.go). A follower serves it if its leader has closed it up to R (package closed).
-// A read for the nearest replica waits for that (closed_revision.go), and any other
-// gets a NotLeaderError. A transaction that goes from shard to shard waits only a few times.
-// Closed replicas also count keys together, without a request (local_read.go).
-// No read writes to the log.
-// A stale read takes the newest revision that is closed, if that is recent (local_read.go).
+// Revisions strictly increase along a shard's log. So a replica whose last revision is not below R has everything that
+// can be read at R, and serves the read without asking other replicas, whether it leads or not. If its last revision is
+// below R, the leader waits for its own writes that may have a revision up to R, and then serves the read like one of
+// the latest state. A follower serves it if its leader has closed it up to R. A read for the nearest replica waits for
+// that, and any other gets a NotLeaderError. No read writes to the log.
 //
-// The first page of a scan of the latest state returns a revision that has its state, and the
-// client reads later pages at it. For a scan over several shards the client asks for the newest
-// revision first, and reads all of them at it.
+// The first page of a scan of the latest state returns a revision that has its state, and the client reads later pages
+// at it. For a scan over several shards the client asks for the newest revision first, and reads all of them at it.
 //
-// # A count
+// # Reading order
 //
-// A count is a scan that returns a number. Each replica of some size keeps an index in memory (package keycount), from which it
-// counts at any retained revision. Only the segments at the two ends of the range are walked.
+// Each file has one subject. Where a declaration is named, its comment explains the subject, so that
+// `go doc -u ./replica revisionAllocator` prints the explanation. Follow the two paths above first, and then read:
 //
-//	count.go:   stateMachine.recordCounts  passes the creates and deletes of a turn to the index
-//	count.go:    read.count                 adds segments, walks gaps, or waits for a build
+//	write_pipeline.go    revisionAllocator    how writes share allocations, and why revisions are in real-time order
+//	stream.go            Stream               why a repeated write takes effect once
+//	read_at_revision.go                       how a leader knows that it has all writes up to a revision
+//	internal/closed                           how followers learn that; closed_revision.go joins it to this package
+//	watch.go             feedSource           how a watch learns it
+//	transaction.go       transaction          a batch over several shards; resolve.go ends its parts
+//	blocked.go           blockedQueue         who waits for a transaction, without deadlock or starvation
+//	split.go                                  how a shard is split
+//	merge.go             mergeRun             how two shards become one
 //
-// # A transaction
+// The other subjects can be read in any order. These make writes faster:
 //
-// A batch whose keys lie in several shards is coordinated by the leader of one of them. The comment of
-// transaction.go explains the protocol. A batch that can only read is read at one revision, without locks
-// (evaluate.go). A shard that a transaction only reads gets no log entry (validate.go), and parts that only add may share
-// their counters (shared_counters.go). Appends are ranges until they are applied (shard/append.go, range_width.go).
+//	arrival.go           write.arrive         confirms the oracle without a round trip
+//	previous.go          previousReader       lets only the leader read what a write replaces
+//	screen.go            write.screen         keeps batches whose compares fail out of the log
+//	validate.go          validation           spares a transaction the entries in shards that it only reads
+//	contention.go        transaction.recheck  lets the losers of a race hold no keys
+//	shared_counters.go                        lets transactions that only add hold a counter together
+//	key_reservation.go                        lets a client's slow transaction reserve the keys of its conflicts
 //
-// The leader screens the compares of a batch before it holds a key or takes a revision (screen.go). Transactions that
-// contend for keys across shards wait for each other at their coordinators (contention.go). Transactions starve no
-// other write (blocked.go) and no read (blocked.go). A client's slow transaction may reserve the keys on which it
-// keeps conflicting (key_reservation.go).
+// These serve further kinds of requests:
 //
-// # A large delete
+//	local_read.go        LocalReader          stale reads, and other reads of a node's own replicas
+//	evaluate.go                               a batch that only reads, at one revision and without locks
+//	count.go             read.count           counts keys by an index
+//	watch_start.go       read.confirmLatest   keeps a write from falling between a watch and a read
+//	put_leases.go                             puts with leases; find_leased.go finds the keys of a lease that ends
+//	sweep.go                                  a large delete, which removes any number of keys at one revision
+//	restore.go                                a shard that takes rows with their revisions, and serves nothing else
+//	standby.go                                a shard that follows another cluster
 //
-// A batch with shard.KindDeleteAll is a transaction that deletes any number of keys at one revision. After the decision each of its
-// shards removes its keys in bounded steps. The comment of sweep.go explains the protocol.
+// These protect the node:
 //
-// # A restore
-//
-// A restoring shard takes rows that keep their revisions, and serves nothing else. restore.go lists what that means for reads,
-// watches, counts and writes.
-//
-// # A merge
-//
-// The leader of a shard absorbs its right neighbour, whose replicas are on the same nodes. merge.go explains the protocol and has
-// that leader's steps. merge.go has those of right's leader and of each node, and merge.go what a node promises.
-//
-// # Overload
-//
-// Requests that have to wait are served fairly, and dropped if their callers have left (backlog.go).
-//
-// # Background work
-//
-// Package replica/internal/maintenance collects garbage, suggests splits and checks consistency (maintenance.go).
+//	permit.go            Store.permit         rights; policy.go checks a write again after a change of them
+//	backlog.go           waitOutcome          serves waiting requests fairly, and drops those whose callers have left
+//	range_width.go       write.checkWidth     bounds the ranges of a write
+//	full_disk.go         DiskGuard            keeps leaders from filling a disk up
+//	maintenance.go                            joins the background work of package internal/maintenance to this one
 //
 // # Invariants
 //

@@ -16,9 +16,25 @@ import (
 // LocalReader says what a node can read from its own replicas without asking anybody, and reads it. Its methods are
 // safe for concurrent use, and only OpenView and Count block.
 //
+// # The simple case
+//
 // One replica serves any read up to its closed revision (package closed). A read of several shards needs one revision
 // for all of them, so it takes the lowest. For example, if shard 2 is closed up to 90 and shard 3 up to 85, the node
 // reads both at 85. A transaction writes at one revision in all shards, so that state has all of it or nothing.
+//
+// # What breaks
+//
+// A stale read (shard.Command.Stale) takes the newest revision that the node can serve in this way. But a replica that
+// hears nothing looks like one whose shard is idle. It would serve revision 85 for an hour while the cluster goes on.
+//
+// # The rule
+//
+// The node asks the oracle twice a second, and compares its replicas with the answers of the last two seconds or so
+// (closed.Requirement). If the oldest of these is 88, shard 3 lags. A follower then refuses the read, which goes to the
+// next replica. A node without leaders serves what it has.
+//
+// Invariant: while the node reaches the oracle and its replicas' leaders, a stale read has all writes that are older
+// than those answers. Only a part that lasts, like that of a large delete, holds it back for longer.
 type LocalReader struct{ store *Store }
 
 // LocalReader returns the reader of the store's replicas.
@@ -305,12 +321,7 @@ func (rd *read) noteLocalCount(resume []byte) {
 	}
 }
 
-// A stale read (shard.Command.Stale) takes the newest revision that the node's replicas can serve alone.
-//
-// Invariant: while the node reaches the oracle and its replicas' leaders, that revision has all writes that are older
-// than about 2 s (closed.Requirement). Only a part that lasts, like that of a large delete, holds it back for longer. On a node that lags a
-// follower refuses the read, which goes to the next replica. A node without leaders serves what it has.
-
+// readStale chooses the revision of a stale read, and carries it out; see LocalReader.
 func (rd *read) readStale() {
 	c, local := &rd.command, &rd.r.store.local
 	span := shard.Span{Start: c.Start, End: c.End}

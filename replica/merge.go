@@ -13,8 +13,10 @@ import (
 	"github.com/kiloraft/kiloraft/storage"
 )
 
-// A merge removes the border between two shards whose replicas are on the same nodes. No data moves: left absorbs right,
-// and each node's replica of left takes over the keys that its replica of right has stored.
+// mergeRun is one merge as one leader of left carries it out, in one term. The transactions' queue owns it.
+//
+// A merge removes the border between two shards whose replicas are on the same nodes. No data moves: left absorbs
+// right, and each node's replica of left takes over the keys that its replica of right has stored.
 //
 // # The simple case
 //
@@ -27,25 +29,60 @@ import (
 //	                                    KindMergeReady: it has applied both, and synced that
 //	KindCommitMerge                     erases its replica of right, and keeps the data
 //
-// A frozen shard serves nothing, also no read at an old revision, because its keys may be left's already. The commit waits for
-// every node, not for a majority. A node that lags would merge old data, or serve right under its lease.
+// A frozen shard serves nothing, also no read at an old revision, because its keys may be left's already. The commit
+// waits for every node, not for a majority. Suppose that nodes A and B have applied the freeze, and C lags. C would
+// merge old data, or serve right under its lease.
 //
-// Revisions need no handover. Right may have served reads far above its last revision. But a write to its keys names left's new
-// epoch, so it is admitted after the commit, and its revision is allocated then.
+// Revisions need no handover. Right may have served a read at revision 90 while left's last revision is 50. But a write
+// to right's keys names left's new epoch, so it is admitted after the commit. Its revision is allocated then, above 90.
 //
-// # What breaks
+// # What breaks: a step fails
 //
-// A merge can always be tried later, so it aborts: if the freeze is refused, if a node is not ready within mergeTimeout, and if
-// a new leader finds it open.
+// A merge can always be tried later, so it aborts: if the freeze is refused, if a node is not ready within mergeTimeout,
+// and if a new leader finds it open.
 //
 //	KindAbortMerge
 //	                    KindThaw
 //	KindEndMerge
 //
-// Invariant: right thaws only after left has applied the abort. A commit may be in the log of a leader that nobody hears from, so
-// right guesses neither from a timeout nor from descriptors. Commit and abort may both be in the log; the first one decides.
+// Invariant: right thaws only after left has applied the abort. For example, left's leader on A has replicated the
+// commit to B, and is then cut off. If right thawed after a timeout, and B were elected and applied the commit, two
+// shards would serve the same keys. So right guesses neither from a timeout nor from descriptors. Commit and abort may
+// both be in the log; the first one decides.
 //
 // Left stays aborted until the thaw is answered. So each new leader knows that right may be frozen, and goes on.
+//
+// # What breaks: a node loses right's data
+//
+// Node C has answered that it is ready, and its replica of left then lags. A and B commit the merge, so shard right is
+// gone for them. If C erased its replica of right now, it would have no data to take over when it applies the commit.
+//
+// The rule: the frozen replica is pinned while the left one is open with the same merge (Store.Pinned). A pinned replica
+// gets no snapshot, and is not erased (raftgroup/merge.go).
+//
+// A pin is no state of its own. It follows from the two published descriptors, so a restart restores it, and nothing has
+// to release it. A replica that is not frozen yet needs none: the node has not been ready, and a snapshot may be its
+// only way to the freeze.
+//
+// Two things could begin just before the pin, and end after the answer:
+//
+//   - A snapshot of the right shard. It is reserved under the lock that readyToMerge takes, and the node is not ready
+//     while it is.
+//   - The erasure of the right replica. That replica stops before it looks for a pin, and readyToMerge looks at it after
+//     the left one. So either the replica finds the pin, or readyToMerge finds it stopped.
+type mergeRun struct {
+	r    *Replica
+	term uint64
+	id   shard.MergeID
+	// request is nil if the run only cleans up after another leader. reason is set then.
+	request *shard.MergeCommand
+
+	step     mergeStep
+	deadline time.Duration // of the steps before the abort
+	awaited  int           // nodes
+	reason   error         // of the abort
+	callers  []func(shard.Result, error)
+}
 
 const (
 	// mergeTimeout bounds the time from the begin of a merge to the proposal of its commit. Right is frozen for about that long at most.
@@ -76,21 +113,6 @@ const (
 	mergeEnding
 	mergeOver
 )
-
-// mergeRun is one merge as one leader of left carries it out, in one term. The transactions' queue owns it.
-type mergeRun struct {
-	r    *Replica
-	term uint64
-	id   shard.MergeID
-	// request is nil if the run only cleans up after another leader. reason is set then.
-	request *shard.MergeCommand
-
-	step     mergeStep
-	deadline time.Duration // of the steps before the abort
-	awaited  int           // nodes
-	reason   error         // of the abort
-	callers  []func(shard.Result, error)
-}
 
 // serveMerge answers a KindMerge.
 func (r *Replica) serveMerge(id uint64, c *shard.Command, reply func(shard.Response)) {
@@ -351,8 +373,6 @@ func (m *mergeRun) goesOn(step mergeStep) bool {
 	return m.step == step
 }
 
-// This file has what the others do for the leader of a merge: right's leader, each node, and each replica of left.
-
 // serveFreeze proposes a KindFreeze once the shard's transactions have ended.
 func (r *Replica) serveFreeze(q *shard.Request, c *shard.Command, reply func(shard.Response)) {
 	id, target, freeze := q.ID, q.Target, *c
@@ -416,19 +436,6 @@ func (m stateMachine) mergePublished() {
 		m.merged = nil
 	}
 }
-
-// A node that has answered that it is ready for a merge must keep the right shard's frozen data, because its left replica may apply
-// the commit at any later time. So the frozen replica is pinned while the left one is open with the same merge. A pinned replica gets
-// no snapshot, and is not erased (raftgroup/merge.go).
-//
-// A pin is no state of its own. It follows from the two published descriptors, so a restart restores it, and nothing has to release
-// it. A replica that is not frozen yet needs none: the node has not been ready, and a snapshot may be its only way to the freeze.
-//
-// Two things could begin just before the pin, and end after the answer:
-//
-//   - A snapshot of the right shard. It is reserved under the lock that readyToMerge takes, and the node is not ready while it is.
-//   - The erasure of the right replica. That replica stops before it looks for a pin, and readyToMerge looks at it after the left one.
-//     So either the replica finds the pin, or readyToMerge finds it stopped.
 
 // Pinned is the raft host's Config.Pinned.
 func (s *Store) Pinned(id shard.ID) bool {

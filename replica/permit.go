@@ -9,10 +9,24 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// publicRecords are the parts of the system keyspace that a client's router needs.
-var publicRecords = []shard.Span{router.DirectorySpan(), router.NodeSpan()}
-
 // permit refuses a command that the caller of an untrusted stream may not send. st may be nil.
+//
+// # The simple case
+//
+// No client may send what only nodes send (permitClient), or use the session of a node (permitSession). Beyond that, a
+// user needs the right to each key that the command names (authorize).
+//
+// # What breaks
+//
+// It may seem enough to check what a command writes when it is executed. But a refusal would then tell the user about
+// the keys. For example, a user who may only write /a sends "if /secret is 1, put /a, else put /b", and learns from the
+// answer whether /secret is 1.
+//
+// # The rule
+//
+// A command is checked after it was decoded, and before its shard is looked up. The check covers the compares and both
+// lists (walk). So a refusal depends on the command and the policy alone, and says nothing about keys. What is checked
+// is the decoded command that is executed. A kind that walk does not list needs root.
 func (s *Store) permit(st *Stream, c *shard.Command) error {
 	err := permitClient(c)
 	if err == nil {
@@ -30,6 +44,9 @@ func (s *Store) permit(st *Stream, c *shard.Command) error {
 	}
 	return err
 }
+
+// publicRecords are the parts of the system keyspace that a client's router needs.
+var publicRecords = []shard.Span{router.DirectorySpan(), router.NodeSpan()}
 
 // permitClient refuses a command that only nodes may send. The command has passed its Check, which keeps batches, compares,
 // watches and delete-ranges out of the system keyspace.
@@ -74,9 +91,6 @@ func readsPrivateRecords(c *shard.Command) bool {
 	}
 	return false
 }
-
-// A user's command is checked against the user's rights after it was decoded, and before its shard is looked up. So a refusal
-// depends on the command and the policy alone, and says nothing about keys. What is checked is the decoded command that is executed.
 
 // Caller is who sends the commands of a client's stream. Its methods are called concurrently, and must not block. If it
 // also is a policyseq.Caller, its writes are checked again once they have their revisions (policy.go).

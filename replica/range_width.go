@@ -15,26 +15,42 @@ import (
 	"github.com/kiloraft/kiloraft/storage"
 )
 
-// checkWidth bounds what the ranges of a delete-range or of a batch cost when it is applied, before it is
-// proposed.
+// checkWidth bounds what the ranges of a delete-range or of a batch cost when it is applied, before it is proposed.
 //
-// The state machine walks the ranges in a dry run (raftgroup/apply.go), and every replica must find the same keys.
-// It cannot stop after a fixed number of versions: the keys' tombstones below the GC threshold
-// differ between replicas, because each replica collects garbage for itself. So the leader walks
-// the ranges first, in pages and on steps of their own.
+// # The simple case
 //
-// Invariant: before a write with ranges is proposed, the leader has found at most DeleteRangeVersionsMax
-// keys with values in them. A later attempt also counts the versions since its start revision.
+// The state machine walks the ranges of a write in a dry run (raftgroup/apply.go), and every replica finds the same
+// keys.
 //
-// Deleted keys do not count: no caller could narrow a range that is empty. A replica passes each of them
-// once, and jumps over them afterwards (storage/dead_spans.go).
+// # What breaks
 //
-// A range that is deleted counts whole, and not only the keys that are removed, because a later attempt
-// looks in all of it for what earlier ones wrote. And the leader refuses a wide range instead of
-// narrowing it: with the unchanged range a later attempt finds exactly what an earlier one did.
+// A range may have millions of keys, and the walk cannot stop after a fixed number of versions. Each replica collects
+// garbage for itself, so the tombstones below the GC threshold differ. For example, node A has collected 5,000 of them
+// and node B has not. With a limit of 1,000 versions, A would carry the write out, and B would refuse it.
 //
-// The range of an append counts only for a later attempt. The same walk looks for stamps from the future
-// .
+// # The rule
+//
+// The leader walks the ranges first, in pages and on steps of their own (widthCheck).
+//
+// Invariant: before a write with ranges is proposed, the leader has found at most DeleteRangeVersionsMax keys with
+// values in them. A later attempt also counts the versions since its start revision.
+//
+// Deleted keys do not count: no caller could narrow a range that is empty. A replica passes each of them once, and jumps
+// over them afterwards (storage/dead_spans.go). A batch that only reads takes the same walk to pass them, and is not
+// refused (passDeletedKeys).
+//
+// A range that is deleted counts whole, and not only the keys that are removed, because a later attempt looks in all of
+// it for what earlier ones wrote. And the leader refuses a wide range instead of narrowing it: with the unchanged range
+// a later attempt finds exactly what an earlier one did.
+//
+// # Appends
+//
+// The range of an append counts only for a later attempt. But the walk also looks for stamps from the future, which an
+// import or a restore of a prefix may bring from a cluster with higher revisions. For example, a restored key has the
+// stamp 5,000, and this cluster is at revision 90. Appends would sort before that key, and a reader that has passed it
+// would miss every one. So the leader refuses an append while its prefix has a stamp that this cluster has not allocated
+// yet. It looks only at the first key above the newest revision that it knows. Stamps begin with zeros, so that is the
+// one.
 func (w *write) checkWidth(c *shard.Command) {
 	own := *c
 	if t := c.Transaction; t != nil {
@@ -268,12 +284,6 @@ func (k *widthCheck) planScan(o *shard.BatchOp, deleted *ordered.Spans) {
 		return resume == nil || page.RowsMax == 0
 	})
 }
-
-// An import or a restore of a prefix may bring stamped keys from a cluster with higher revisions. Appends would then sort
-// before these, and a reader that has passed them would miss every one. So the leader refuses an append while its prefix
-// has a stamp that this cluster has not allocated yet.
-//
-// It looks only at the first key above the newest revision that it knows. Stamps begin with zeros, so that is the one.
 
 // planStamps notes the highest such stamp in the ranges of some appends. Most lists name one prefix again and again.
 func (k *widthCheck) planStamps(ops []shard.BatchOp) {

@@ -8,29 +8,50 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// A batch that writes nothing when a compare fails should then take no revision and no entry, and hold no keys.
-// screen.go sees to that for a batch about one key. Any other is screened first: the leader evaluates the compares on
-// its node's engine, which has all replicas of the node, and asks nobody.
+// screen answers the caller if a compare of the batch fails, and calls next otherwise.
 //
-// Invariant: the screen is only advice. The log evaluates a batch that passes. A compare that does not pass is
-// evaluated again at the newest revision, and the write goes on if it holds there. So the screen may be out of date, or
+// # The simple case
+//
+// Every replica evaluates the compares of a batch when it applies the batch.
+//
+// # What breaks
+//
+// A batch whose compare fails then takes a revision and an entry, which it does not in etcd, and over several shards it
+// holds keys. If 100 clients try to create one key, 99 entries write nothing. And a batch that succeeds costs three
+// reads of its key, one on each replica.
+//
+// # The rule
+//
+// The leader evaluates the compares first, if the batch writes nothing when they fail. It reads its node's engine, which
+// has all replicas of the node, and asks nobody.
+//
+// Invariant: the screen is only advice. The log evaluates a batch that passes. A compare that does not pass is evaluated
+// again at the newest revision (answerAsRead), and the write goes on if it holds there. For example, the node's follower
+// of another shard still has version 3 of a key, and the batch rightly expects 4. So the screen may be out of date, or
 // see a replica in the middle of a split, a merge or a snapshot.
 //
 // However such a batch fails, its result names a revision at which it does (failedResult). Its caller can read at that
 // revision, and need not ask again which branch to take.
-
-// failsAsRead reports whether a command has compares, and only reads if one of them fails. An attempt with the retry
-// mark has to look for earlier attempts, and the caller of a large delete needs a decision.
-func failsAsRead(c *shard.Command) bool {
-	return c.Kind == shard.KindBatch && len(c.Compares) > 0 && !c.Retry && !c.DeletesAll() &&
-		!slices.ContainsFunc(c.Else, func(o shard.BatchOp) bool { return o.IsWrite() })
-}
-
-// isScreened reports whether a batch that fails as a read is screened. The caller of any other has just read the keys.
-// A compare of a range may also be refused, which must not depend on whether another one fails.
-func isScreened(c *shard.Command) bool { return !c.NoScreen && c.NewestCompared() == 0 }
-
-// screen answers the caller if a compare of the batch fails, and calls next otherwise.
+//
+// # Guarded writes
+//
+// A guarded write (shard.Command.GuardedKey) is a batch about one key, the usual write of Kubernetes. The leader
+// evaluates its compares within the pipeline, on what it knows of the key (previous.go):
+//
+//	before the allocation   they fail: the write leaves the allocation, and is answered as a read at the newest revision
+//	                        they hold, but an earlier write of the allocation has the key: it waits for the next one
+//	after the allocation    they hold: the log gets a plain put or delete, with the batch's operation ID
+//
+// For example, two writes of one batch expect version 3. The first enters the log as a plain put. The second waits for
+// the next batch, finds version 4, and is answered without a revision.
+//
+// Invariant: a plain write takes effect only if the compares hold on the state before it. They held on the key's
+// previous value, and by the invariant of previousReader that is the value which the write replaces. So a later attempt,
+// which has the retry mark and goes through the log as a batch, finds the version and evaluates to the same result.
+//
+// The first evaluation decides nothing: the read evaluates the compares again, and lets the write go on if they hold
+// there. Wherever the leader does not know the key, the batch enters the log as it is. So it does while an earlier
+// allocation is in flight; if that has the key, the write waits for its outcome first (postponeBehindFlights).
 func (w *write) screen(compares []shard.Compare, otherwise []shard.BatchOp, next func()) {
 	s := w.r.store
 	pool := s.previous.pool
@@ -48,6 +69,17 @@ func (w *write) screen(compares []shard.Compare, otherwise []shard.BatchOp, next
 		w.answerAsRead(doubted, otherwise, next)
 	})
 }
+
+// failsAsRead reports whether a command has compares, and only reads if one of them fails. An attempt with the retry
+// mark has to look for earlier attempts, and the caller of a large delete needs a decision.
+func failsAsRead(c *shard.Command) bool {
+	return c.Kind == shard.KindBatch && len(c.Compares) > 0 && !c.Retry && !c.DeletesAll() &&
+		!slices.ContainsFunc(c.Else, func(o shard.BatchOp) bool { return o.IsWrite() })
+}
+
+// isScreened reports whether a batch that fails as a read is screened. The caller of any other has just read the keys.
+// A compare of a range may also be refused, which must not depend on whether another one fails.
+func isScreened(c *shard.Command) bool { return !c.NoScreen && c.NewestCompared() == 0 }
 
 // CanScreen reports whether the shards of some user keys have leaders, and each of these has replicas of them all. Then
 // the coordinator of a batch with these keys can screen all its compares. It returns false if this node cannot tell.
@@ -163,24 +195,7 @@ func failedResult(evaluated shard.Result, at shard.Revision) shard.Result {
 	return shard.Result{Results: evaluated.Results, FailedKey: evaluated.FailedKey, ReadAt: at}
 }
 
-// guard is what the leader keeps of a guarded write (shard.Command.GuardedKey), the usual write of Kubernetes.
-//
-// The simple case is that every replica evaluates the batch when it applies it. That costs three reads of the key. And a
-// compare that fails takes a revision and an entry, which it does not in etcd. So the leader evaluates the compares, on what
-// it knows of the key (previous.go):
-//
-//	before the allocation   they fail: the write leaves the allocation, and is answered as a read at the newest revision
-//	                        they hold, but an earlier write of the allocation has the key: it waits for the next one
-//	after the allocation    they hold: the log gets a plain put or delete, with the batch's operation ID
-//
-// Invariant: a plain write takes effect only if the compares hold on the state before it. They held on the key's previous value,
-// and by the invariant of previousReader that is the value which the write replaces. So a later attempt, which has the retry mark
-// and goes through the log as a batch, finds the version and evaluates to the same result.
-//
-// The first evaluation decides nothing. The read evaluates the compares again, and lets the write go on if
-// they hold there.
-// Wherever the leader does not know the key, the batch enters the log as it is. So it does while an earlier allocation is
-// in flight; if that has the key, the write waits for its outcome first (write_pipeline.go).
+// guard is what the leader keeps of a guarded write; see write.screen.
 type guard struct {
 	compares        []shard.Compare // nil: the write is not guarded
 	then, otherwise []shard.BatchOp

@@ -16,12 +16,28 @@ import (
 
 // Stream is a client's stream of operations. Its methods are safe for concurrent use.
 //
-// When a stream breaks, the session opens a new one, and repeats the operations that have no
-// reply. When the later attempt is applied, it looks for what the earlier one wrote. So the
-// earlier one must not enter the log after it: neither from a frame that is still in flight, nor
-// from a write that waits here for a revision or for its group. The rule is that a new stream
-// supersedes the older one of its session. From then on the older stream accepts no writes, and
-// those of its writes that are not in a log yet never enter one.
+// # The simple case
+//
+// When a stream breaks, the session opens a new one, and repeats the operations that have no reply. When the later
+// attempt is applied, it looks for what the earlier one wrote, and so the operation takes effect once.
+//
+// # What breaks
+//
+// The earlier attempt may still be on its way: in a frame that is in flight, or as a write that waits here for a
+// revision or for its group. For example, a put waits on stream 1, and its repetition on stream 2 is applied first. That
+// finds nothing, and writes. If the first attempt then entered the log, the put would take effect twice.
+//
+// # The rule
+//
+// A new stream supersedes the older one of its session. From then on the older stream accepts no writes, and those of
+// its writes that are not in a log yet never enter one.
+//
+// A client chooses the number of its session, and could name that of somebody else. For example, if the user bob opens
+// stream 9 of alice's session, that must neither supersede her stream 1, nor keep her from opening stream 2. So the
+// sessions of nodes are apart from those of clients, and each user has a stream of its own in a session.
+//
+// A session may change its user, though: when authentication is switched on or off. Its writes take effect once only if
+// the new stream supersedes the old one then; see yieldsTo.
 type Stream struct {
 	store   *Store
 	session shard.Session
@@ -200,14 +216,7 @@ func (st *Stream) remove(w *write) {
 	}
 }
 
-// sessions finds the newest stream of each session, until it is closed and all its writes have a reply.
-//
-// A client chooses the number of its session, and could name that of somebody else. It must neither supersede that one's stream,
-// nor keep it from opening the next. So the sessions of nodes are apart from those of clients, and each user has a stream of its own
-// in a session.
-//
-// A session may change its user, though: when authentication is switched on or off. Its writes take effect once only if the new
-// stream supersedes the old one then; see yieldsTo.
+// sessions finds the newest stream of each session, until it is closed and all its writes have a reply; see Stream.
 //
 // Lock order: sessions.mu before Stream.mu.
 type sessions struct {

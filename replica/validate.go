@@ -13,9 +13,16 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
+// validation reads the shards that the transactions at the end of a batch do not write. It ends the batch.
+//
 // # The simple case
 //
 // Each shard of a transaction keeps a part, and so logs a prepare and a resolve (transaction.go).
+//
+// # What breaks
+//
+// "Put data if lock is mine" only compares the lock. Still the lock's shard would log two entries for each such write,
+// and block the lock meanwhile.
 //
 // # The rule
 //
@@ -32,7 +39,8 @@ import (
 // A transaction that writes only in the anchor's shard has no parts. It is one entry, and leaves no decision.
 //
 // Invariant: a decision is proposed at R only with answers that were read at R-1. So the validation is a stage of the
-// allocator, and is repeated with each new revision.
+// allocator, and is repeated with each new revision. For example, if revision 10 turns out stale and the write gets
+// 15, the answers from 9 are void, because the lock may have changed at 12.
 //
 // # What breaks: writes no longer wait for the transaction
 //
@@ -58,10 +66,20 @@ import (
 //     batch then overlaps the decisions. So a write usually waits for a validation or a replication, and not for both.
 //   - A validation waits for no write and no part, because such waits would form chains and circles across shards. It
 //     is refused if one of its keys may still be written below R (write_pipeline.go).
-//   - After a refusal, an error or closed.Tracker.Patience, the transaction gives up R and prepares these shards after all. So
-//     it does if resolves make its revision stale twice. A shard that was late, or had a wide range to read, is
-//     prepared by all transactions of the node for a while (lateShards).
+//   - After a refusal, an error or closed.Tracker.Patience, the transaction gives up R and prepares these shards after
+//     all. So it does if resolves make its revision stale twice. A shard that was late, or had a wide range to read, is
+//     prepared by all transactions of the node until it has answered again (lateShards). So a shard without a quorum
+//     holds up one batch of other writes, and not each.
 //   - Between sites nothing is validated, because batches follow each other there within a fraction of a round trip.
+type validation struct {
+	a *revisionAllocator
+
+	mu        sync.Mutex // guards what follows, and the answers of the transactions until the validation has ended
+	missing   int        // answers
+	confirmed bool       // the oracle had no successor when it allocated the revisions
+	timer     env.Timer  // nil until all questions are sent
+	ended     bool
+}
 
 // chooseValidated notes the shares that get no part. An attempt after a conflict holds all its keys, so that it cannot
 // starve.
@@ -101,17 +119,6 @@ func (a *revisionAllocator) putValidatingLast() int {
 // left than it had decisions.
 func (a *revisionAllocator) onlyDecisionsLeftLocked() bool {
 	return len(a.flights) == 1 && a.flights[0].left <= a.flights[0].age.validating
-}
-
-// validation is that of the last writes of a batch. It ends the batch.
-type validation struct {
-	a *revisionAllocator
-
-	mu        sync.Mutex // guards what follows, and the answers of the transactions until the validation has ended
-	missing   int        // answers
-	confirmed bool       // the oracle had no successor when it allocated the revisions
-	timer     env.Timer  // nil until all questions are sent
-	ended     bool
 }
 
 // validate reads the shares without parts of the writes that are left in batch.
@@ -298,9 +305,7 @@ func (rd *read) validate() {
 	})
 }
 
-// lateShards has the shards that have let a validation wait. The node's transactions prepare such a shard
-// until it has answered again, so a shard without a quorum holds up one batch of other writes, and not each. It is only
-// advice.
+// lateShards has the shards that have let a validation wait. It is only advice.
 type lateShards struct {
 	count atomic.Int32 // is loaded without mu
 

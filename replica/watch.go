@@ -11,16 +11,28 @@ import (
 	"github.com/kiloraft/kiloraft/storage"
 )
 
-// feedSource is a leader as its feed sees it (package replica/internal/feed). It publishes the events that the replica applies, and
-// up to which revision the shard is closed.
+// feedSource is a leader as its feed sees it (package replica/internal/feed). It publishes the events that the replica
+// applies, and up to which revision the shard is closed.
 //
-// The simple case needs no message. Apply refuses revisions that are not above the last one, so the shard is closed up
-// to that. Only a part of a transaction may write below it, and not below the last revision of its prepare.
+// Invariant: a closed revision is published after all events up to it that are not held, and never for a span that a
+// split or a merge has changed.
 //
-// A shard without writes has to be closed up to the revision X of another shard's event. That is what a read at X finds
-// out (read_at_revision.go): wait for the own writes up to X, confirm the leadership, apply the commit index. The
-// parts that exist at that moment may still write below X, so X counts
-// when they have ended. Later parts get revisions above X.
+// # The simple case
+//
+// A shard with writes needs no message. Apply refuses revisions that are not above the last one, so the shard is closed
+// up to that. Only a part of a transaction may write below it, and not below the last revision of its prepare.
+//
+// # What breaks
+//
+// A watch of shards 2 and 3 delivers events in the order of their revisions. If shard 3 has an event at revision 90, and
+// shard 2 was last written at 50, the watch cannot deliver it: shard 2 may still have a write with revision 85 on its
+// way.
+//
+// # The rule
+//
+// A shard without writes is closed up to the revision X of another shard's event. That is what a read at X finds out
+// (read_at_revision.go): wait for the own writes up to X, confirm the leadership, apply the commit index. The parts that
+// exist at that moment may still write below X, so X counts when they have ended. Later parts get revisions above X.
 //
 // An idle shard takes no turn for that. Any goroutine may close it up to X after these steps, in this order:
 //
@@ -36,19 +48,19 @@ import (
 //   - an earlier leader: no. Its entries were applied at step 3.
 //   - a later leader, after an election or a transfer: no. It was elected after X was allocated, and it allocates its
 //     revisions itself.
-//   - a child's leader: no. A split that was in the log at step 3 was applied, and step 4 sees the end of the feed. Any other
-//     is proposed after step 3.
-//   - a part: no. One that had ended at step 4 has published its events. One that is published later is decided later still,
-//     and its revision is allocated then.
+//   - a child's leader: no. A split that was in the log at step 3 was applied, and step 4 sees the end of the feed. Any
+//     other is proposed after step 3.
+//   - a part: no. One that had ended at step 4 has published its events. One that is published later is decided later
+//     still, and its revision is allocated then.
 //
-// Step 1 asks the oracle only for a client, which could name a future revision and so make other watches miss events. The
-// router of a node names only revisions that it has got from the cluster.
+// Step 1 asks the oracle only for a client, which could name a future revision and so make other watches miss events.
+// The router of a node names only revisions that it has got from the cluster.
 //
-// The parts of large deletes are exceptions that the feed keeps. A merge ends the feeds of both shards: right's when it is
-// frozen, because left may write its keys from then on.
+// # Exceptions
 //
-// Invariant: a closed revision is published after all events up to it that are not held, and never for a span that a split or a merge
-// has changed.
+// The part of a large delete may last for minutes. It does not keep the shard from closing: the feed holds back only the
+// watches of its keys (feedBarriers). A merge ends the feeds of both shards: right's when it is frozen, because left may
+// write its keys from then on.
 type feedSource struct {
 	r      *Replica
 	target shard.Target

@@ -10,16 +10,60 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// A read of the latest state normally ignores the writes that are on their way. But a watch may have begun after the
-// revision of such a write. Whoever opens the watch and then reads would get the write from neither.
+// confirmLatest confirms a read of the latest state, after the writes that a watch of its keys may leave out, and those
+// that no part holds up (validate.go).
 //
-// The Go client and the etcd API therefore wait for such writes before they confirm a watch (router/watch_start.go).
-// A leader has two rules for when they cannot:
+// # The simple case
 //
-//   - While a write is on its way that a new subscription leaves out, reads of the subscription's keys wait for it.
-//     This serves those who read before the watch is confirmed, such as a script that has started `kiloraft watch` in
-//     the background.
-//   - No read overtakes a stuck write of its keys. This serves a watch that cannot reach the leader.
+// A read of the latest state ignores the writes that are on their way. They are not acknowledged, so they may follow it.
+//
+// # What breaks
+//
+// A put has revision 88, and is not applied yet. A client opens a watch after revision 90, and then reads the key. It
+// would get the put from neither.
+//
+// # The rule
+//
+// The Go client and the etcd API wait for such writes before they confirm a watch (router/watch_start.go). A leader has
+// two rules for when they cannot.
+//
+// First, while a write is on its way that a new subscription leaves out, reads of the subscription's keys wait for it
+// (watchStart). This serves those who read before the watch is confirmed, such as a script that has started
+// `kiloraft watch` in the background.
+//
+// Second, a watch from now may open without having reached this leader, if its start is router.WatchStartWaitMax old. A
+// write that is still on its way may be below that start, so that only reads can show it.
+//
+// Invariant: no read of the latest state overtakes a write of its keys whose revision may have been allocated
+// router.WatchStartWaitMax before the read arrived.
+//
+// A batch is stuck from stuckAfter after it has asked for its revisions. For example, if it has asked at 12:00:00, a
+// read of its keys at 12:00:01 passes it. One at 12:00:02 or later finds it in one of two states:
+//
+//   - It may be in the log. The read waits for the outcome.
+//   - It waits for the oracle, which may have allocated its revisions, or for the lessor. Reads must not depend on the
+//     meta shard, so the read goes on, and the batch gives up these revisions. If the batch just before it had to do
+//     that too, the read is refused instead, so that a slow meta shard does not starve the writes.
+//
+// A new leader serves no read before the writes of earlier terms have their outcome. The parts of a transaction block
+// reads from before its revision is allocated.
+func (rd *read) confirmLatest() {
+	a := &rd.r.allocator
+	awaited, err := a.meetStuckWrites(rd)
+	awaited = max(awaited, a.meetValidations(rd))
+	if start := a.watchStart.Load(); start != nil && mayRead(&rd.command, start.span) {
+		awaited = max(awaited, start.after)
+	}
+	switch {
+	case err != nil:
+		rd.fail(err)
+	case awaited != 0:
+		rd.watchedAfter = awaited
+		a.awaitWrites(rd)
+	default:
+		rd.confirm()
+	}
+}
 
 // watchStart covers the subscriptions that have begun after writes without an outcome. It is never modified.
 type watchStart struct {
@@ -49,26 +93,6 @@ func (a *revisionAllocator) endWatchStartLocked() {
 	}
 }
 
-// confirmLatest confirms a read of the latest state, after the writes that a watch of its keys may leave out, and those
-// that no part holds up (validate.go).
-func (rd *read) confirmLatest() {
-	a := &rd.r.allocator
-	awaited, err := a.meetStuckWrites(rd)
-	awaited = max(awaited, a.meetValidations(rd))
-	if start := a.watchStart.Load(); start != nil && mayRead(&rd.command, start.span) {
-		awaited = max(awaited, start.after)
-	}
-	switch {
-	case err != nil:
-		rd.fail(err)
-	case awaited != 0:
-		rd.watchedAfter = awaited
-		a.awaitWrites(rd)
-	default:
-		rd.confirm()
-	}
-}
-
 // awaitedRevision returns the revision up to which the read waits for the leader's writes.
 func (rd *read) awaitedRevision() shard.Revision { return max(rd.command.Revision, rd.watchedAfter) }
 
@@ -82,23 +106,6 @@ func mayRead(c *shard.Command, span shard.Span) bool {
 	}
 	return c.Kind == shard.KindBatch
 }
-
-// A watch from now may open without having reached this leader, if its start is router.WatchStartWaitMax old. A write
-// that is still on its way may be below that start, so that only reads can show it.
-//
-// Invariant: no read of the latest state overtakes a write of its keys whose revision may have been allocated
-// router.WatchStartWaitMax before the read arrived.
-//
-// A batch is stuck from stuckAfter after it has asked for its revisions. A read of its keys then finds it in one of two
-// states:
-//
-//   - It may be in the log. The read waits for the outcome.
-//   - It waits for the oracle, which may have allocated its revisions, or for the lessor. Reads must not depend on the
-//     meta shard, so the read goes on, and the batch gives up these revisions. If the batch just before it had to do
-//     that too, the read is refused instead, so that a slow meta shard does not starve the writes.
-//
-// A new leader serves no read before the writes of earlier terms have their outcome. The parts of a transaction block
-// reads from before its revision is allocated.
 
 // Together these leave a sixth of router.WatchStartWaitMax for clocks that run 8% fast and slow.
 const (

@@ -12,7 +12,8 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// A write goes through a pipeline of steps, and no step waits for the next.
+// revisionAllocator gives revisions to the writes of one replica, and proposes them. A write goes through a pipeline of
+// steps (writeState), and no step waits for the next.
 //
 // # The simple case
 //
@@ -20,16 +21,78 @@ import (
 //
 // # What breaks
 //
-// That costs each write a round trip to the meta shard's leader and an entry, so the writes of a replica share both. But an
-// allocation must not serve a write that arrived after it was sent. In the meantime a write on another node may have got
-// a larger revision and been acknowledged, and revisions would not be in real-time order.
+// That costs each write a round trip to the meta shard's leader and an entry, so the writes of a replica share both. But
+// an allocation must not serve a write that arrived after it was sent, or revisions would not be in real-time order.
+//
+// For example, the oracle gives revisions 10 and 11 to shard 2. While that answer travels, a client's put in shard 3
+// gets revision 12 and is acknowledged. If the client's next put, in shard 2, took revision 11, it would precede the put
+// that it follows.
 //
 // # The rule
 //
-// A replica has one batch of writes at a time, which takes all that wait unless the node is overloaded
-// (backlog.go). The next batch begins when all earlier writes have
-// their outcome. One step at a time owns the batch, so writes enter the log in the order of their revisions. The batch
-// goes through the stages of revisionAllocator.advance.
+// A replica has one batch of writes at a time, which takes all that wait unless the node is overloaded (backlog.go). The
+// next batch begins when all earlier writes have their outcome. One step at a time owns the batch, so writes enter the
+// log in the order of their revisions. The batch goes through the stages of advance. From the allocation of its
+// revisions until every write has an outcome, it is a flight.
+//
+// Reads at a revision wait here for the writes whose revision may not be above it (read_at_revision.go). For example,
+// while a flight has revisions 10 to 14, a read at 9 goes on, and a scan at 12 waits. A get at 12 waits only if the
+// flight may write its key (writtenKeys).
+//
+// # Several batches in flight
+//
+// Between distant nodes a write would wait half a round trip for the batch before it. So if the round trip is long, the
+// next batch may begin when the last one is proposed: an eighth of the round trip after that one began, and with at most
+// eight in flight. With a round trip of 80 ms, batches are at least 10 ms apart. On a fast network the next batch waits,
+// because large batches cost less CPU, unless only validated decisions are left (validate.go). Still one batch at a time
+// allocates and proposes. Two arguments need care:
+//
+//   - What the leader reads of a key may be overwritten by a batch in flight: it reads version 3, and the flight writes
+//     version 4. So a batch that overlaps another has no Header.Previous, and its guarded writes enter the log whole.
+//   - Reads at a revision wait for all batches in flight: lowest is that of the oldest.
+type revisionAllocator struct {
+	r           *Replica
+	onAllocated func(first shard.Revision, err error) // allocated, bound once
+
+	mu      sync.Mutex
+	state   allocatorState
+	waiting []*write
+	backlog *writeBacklog  // nil unless a batch has left writes behind (backlog.go)
+	spare   []*write       // the other buffer, empty
+	flights []flight       // oldest first
+	beganAt time.Duration  // of the last batch; only noted if the round trip is long
+	pacing  bool           // a timer will call paced
+	asking  shard.Revision // not above the revisions of the allocation in flight; noWrites if there is none
+	// lowest is not above the revision of any write that is on its way; noWrites if there is none. An
+	// allocation in flight gets revisions above all that were known when it was sent.
+	lowest shard.Revision
+	reads  []*read // at a revision that is not below lowest
+
+	// watchStart is nil unless a subscription has begun after a write that is on its way. It is loaded without mu.
+	watchStart atomic.Pointer[watchStart]
+	// stuckAt is when the oldest batch on its way is stuck (watch_start.go), or 0. It is loaded without mu.
+	stuckAt  atomic.Int64
+	watchdog allocationWatchdog
+	// hasValidations is set while a batch on its way has writes that need a validation. It is loaded without mu.
+	hasValidations atomic.Bool
+
+	flightTime time.Duration // of recent flights; only noted if the round trip is long
+
+	// Owned by the step that runs the current stage:
+	batch     []*write
+	counted   countedBatch // until the flight of batch takes it over
+	stage     batchStage
+	overlaps  bool           // batch began while another one was in flight
+	first     shard.Revision // of batch[0], after stageAllocate
+	leasesErr error          // of stageCheckLeases, if a write has leases
+	overtaken bool           // by a read during stageCheckLeases, so that no write may use its revision
+	calledAt  time.Duration  // of the last allocation that has left out an old arrival
+	// unconfirmedTerm is that of this node's oracle, if the validation of batch has to confirm it. Otherwise it is 0.
+	unconfirmedTerm uint64
+	previousRead
+}
+
+// writeState says where a write is. Only the step that holds the write changes it, before it passes the write on.
 //
 //	Store.write
 //	    v                               the screen (screen.go) and claims (contention.go) have no states
@@ -54,21 +117,9 @@ import (
 //	    v
 //	write.finish                        also from every other state, with an error or the result of the read
 //
-// Writes to the system keyspace, those of a restore, and those that begin or end a part, take no revision. They skip writeWaiting
-// and writeAllocating. The request for a reservation of keys is answered in writeWaiting (key_reservation.go).
-//
-// # Several batches in flight
-//
-// Between distant nodes a write would wait half a round trip for the batch before it. So if the round trip is long, the next
-// batch may begin when the last one is proposed: an eighth of the round trip after that one began, and with at most eight in
-// flight. On a fast network it waits, because large batches cost less CPU, unless only validated decisions
-// are left. Still one batch at a time allocates and proposes. Two arguments need care:
-//
-//   - What the leader reads of a key may be overwritten by a batch in flight. So a batch that overlaps another has no
-//     Header.Previous, and its guarded writes enter the log whole.
-//   - Reads at a revision wait for all batches in flight: lowest is that of the oldest.
-
-// writeState says where a write is. Only the step that holds the write changes it, before it passes the write on.
+// Writes to the system keyspace, those of a restore, and those that begin or end a part, take no revision. They skip
+// writeWaiting and writeAllocating. The request for a reservation of keys is answered in writeWaiting
+// (key_reservation.go).
 type writeState uint8
 
 const (
@@ -111,52 +162,6 @@ const (
 	allocatorCalling                        // the one in run, if the batch ends before advance returns to it
 	allocatorInFlight                       // the one that ends the batch
 )
-
-// revisionAllocator gives revisions to the writes of one replica, and proposes them.
-//
-// Reads at a revision wait here for the writes whose revision may not be above it
-// (read_at_revision.go).
-type revisionAllocator struct {
-	r           *Replica
-	onAllocated func(first shard.Revision, err error) // allocated, bound once
-
-	mu      sync.Mutex
-	state   allocatorState
-	waiting []*write
-	backlog *writeBacklog  // nil unless a batch has left writes behind (backlog.go)
-	spare   []*write       // the other buffer, empty
-	flights []flight       // oldest first
-	beganAt time.Duration  // of the last batch; only noted if the round trip is long
-	pacing  bool           // a timer will call paced
-	asking  shard.Revision // not above the revisions of the allocation in flight; noWrites if there is none
-	// lowest is not above the revision of any write that is on its way; noWrites if there is none. An
-	// allocation in flight gets revisions above all that were known when it was sent.
-	lowest shard.Revision
-	reads  []*read // at a revision that is not below lowest
-
-	// watchStart is nil unless a subscription has begun after a write that is on its way. It is loaded without mu.
-	watchStart atomic.Pointer[watchStart]
-	// stuckAt is when the oldest batch on its way is stuck (watch_start.go), or 0. It is loaded without mu.
-	stuckAt  atomic.Int64
-	watchdog allocationWatchdog
-	// hasValidations is set while a batch on its way has writes that need a validation. It is loaded without mu.
-	hasValidations atomic.Bool
-
-	flightTime time.Duration // of recent flights; only noted if the round trip is long
-
-	// Owned by the step that runs the current stage:
-	batch     []*write
-	counted   countedBatch // until the flight of batch takes it over
-	stage     batchStage
-	overlaps  bool           // batch began while another one was in flight
-	first     shard.Revision // of batch[0], after stageAllocate
-	leasesErr error          // of stageCheckLeases, if a write has leases
-	overtaken bool           // by a read during stageCheckLeases, so that no write may use its revision
-	calledAt  time.Duration  // of the last allocation that has left out an old arrival
-	// unconfirmedTerm is that of this node's oracle, if the validation of batch has to confirm it. Otherwise it is 0.
-	unconfirmedTerm uint64
-	previousRead
-}
 
 // noWrites is above every revision that a read may have.
 const noWrites = shard.MaxRevision + 1
