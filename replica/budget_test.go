@@ -45,9 +45,10 @@ func TestResultsOfBatchesAreBounded(t *testing.T) {
 	if p := w.response(t); p.Err != nil {
 		t.Fatal(p.Err)
 	}
-	swap := shard.Command{Kind: shard.KindBatch, NoScreen: true, // the log evaluates it
+	swap := shard.Command{Kind: shard.KindBatch, // its second list may write, so the log evaluates it
 		Compares: []shard.Compare{{Kind: shard.ComparePresent, Key: []byte("\x02l")}},
-		Then:     []shard.BatchOp{{Kind: shard.KindPut, Key: []byte("\x02k")}}, Else: []shard.BatchOp{{Kind: shard.KindGet, Key: []byte("\x02k")}}}
+		Then:     []shard.BatchOp{{Kind: shard.KindPut, Key: []byte("\x02k")}},
+		Else:     []shard.BatchOp{{Kind: shard.KindGet, Key: []byte("\x02k")}, {Kind: shard.KindDeleteIfPresent, Key: []byte("\x02l")}}}
 	var sent []*answer
 	h.sendTogether(g, func() {
 		for range 200 {

@@ -58,13 +58,9 @@ func (t *transaction) lostShare() *shard.Share {
 }
 
 // lose ends an attempt that has a lost share. The share's answer was true a moment ago, and names no revision. So the
-// compares are read again, unless the caller has no use for that.
+// compares are read again.
 func (t *transaction) lose(share *shard.Share) {
 	t.endParts()
-	if t.batch.NoWait && len(t.batch.Else) == 0 {
-		t.w.finish(shard.Response{})
-		return
-	}
 	t.contended, t.doubted = nil, nil
 	t.w.answerAsRead(share.Compares, t.batch.Else, t.again)
 }

@@ -166,34 +166,25 @@ func TestBlockedWriteOfAnEndedTerm(t *testing.T) {
 	h.checkIdle()
 }
 
-// A marked attempt does not give up at a conflict. It has to find out what an earlier attempt has done, whose
-// parts may be what it meets.
+// A marked attempt has to find out what an earlier attempt has done, whose parts may be what it meets.
 func TestMarkedAttemptWaitsForTheOutcome(t *testing.T) {
-	for _, marked := range []bool{false, true} {
-		x := newTransactionStore(t)
-		x.revisions.next = 7
-		x.send(target(8), part(0, "\x02n"))
-		x.send(target(9), part(0, "\x02r"))
-		x.settle()
-		c := batchOf("\x02c", "\x02n", "\x02r")
-		c.Op, c.NoWait, c.Retry = shard.OpID{Session: 9}, true, marked
-		a := x.send(target(7), c)
-		x.settle()
-		if !marked {
-			if p := a.response(t); !errors.Is(p.Err, shard.ErrConflict) {
-				t.Errorf("%+v", p)
-			}
-			continue
-		}
-		a.pending(t)
-		x.send(target(8), endPart(0, "\x02n", 7))
-		x.send(target(9), endPart(0, "\x02r", 7))
-		x.settle()
-		if p := a.response(t); p.Err != nil || p.Result.Revision != 7 || !p.Result.Found {
-			t.Errorf("%+v", p)
-		}
-		x.checkIdle()
+	x := newTransactionStore(t)
+	x.revisions.next = 7
+	x.send(target(8), part(0, "\x02n"))
+	x.send(target(9), part(0, "\x02r"))
+	x.settle()
+	c := batchOf("\x02c", "\x02n", "\x02r")
+	c.Op, c.Retry = shard.OpID{Session: 9}, true
+	a := x.send(target(7), c)
+	x.settle()
+	a.pending(t)
+	x.send(target(8), endPart(0, "\x02n", 7))
+	x.send(target(9), endPart(0, "\x02r", 7))
+	x.settle()
+	if p := a.response(t); p.Err != nil || p.Result.Revision != 7 || !p.Result.Found {
+		t.Errorf("%+v", p)
 	}
+	x.checkIdle()
 }
 
 // The state is looked at again if a part is published while it is being looked at.

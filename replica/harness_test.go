@@ -514,9 +514,10 @@ func (h *testStore) send(t shard.Target, c shard.Command) *answer {
 func (h *testStore) sendTogether(g *fakeGroup, send func()) {
 	h.t.Helper()
 	start := g.machine.(stateMachine).descriptor.Load().Span.Start
-	first := h.send(target(g.id), shard.Command{Kind: shard.KindBatch, NoScreen: true,
+	first := h.send(target(g.id), shard.Command{Kind: shard.KindBatch,
 		Compares: []shard.Compare{{Kind: shard.CompareValue, Key: append(slices.Clone(start), 0), Value: []byte("nothing has it")}},
-		Then:     []shard.BatchOp{{Kind: shard.KindDelete, Key: start}}})
+		Then:     []shard.BatchOp{{Kind: shard.KindDelete, Key: start}},
+		Else:     []shard.BatchOp{{Kind: shard.KindDeleteIfPresent, Key: append(slices.Clone(start), 0)}}}) // so it is not screened
 	send()
 	if g.apply(h.t) != 1 {
 		h.t.Error("a write is proposed while another one is in the log")

@@ -79,7 +79,7 @@ func failsAsRead(c *shard.Command) bool {
 
 // isScreened reports whether a batch that fails as a read is screened. The caller of any other has just read the keys.
 // A compare of a range may also be refused, which must not depend on whether another one fails.
-func isScreened(c *shard.Command) bool { return !c.NoScreen && c.NewestCompared() == 0 }
+func isScreened(c *shard.Command) bool { return c.NewestCompared() == 0 }
 
 // CanScreen reports whether the shards of some user keys have leaders, and each of these has replicas of them all. Then
 // the coordinator of a batch with these keys can screen all its compares. It returns false if this node cannot tell.

@@ -308,8 +308,6 @@ func (c *Command) isLong() bool { return c.Elements() > BatchOpsMax }
 // would depend on the order of its writes.
 func (c *Command) checkBatch() error {
 	switch longest := max(len(c.Then), len(c.Else)); {
-	case c.NoWait != c.NoScreen:
-		return InputBatch.Invalidf("has only one of NoWait and NoScreen, which are sent as one flag")
 	case longest == 0:
 		return InputBatch.Invalidf("has no operation in either list")
 	case longest > BatchListMax:

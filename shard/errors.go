@@ -47,7 +47,7 @@ var (
 	// DeleteRangeVersionsMax keys. Nothing was done. Use smaller ranges, such as the pages of a scan.
 	ErrRangeTooWide = errors.New("the range holds too many keys or new versions for one write; use smaller ranges, such as the pages of a scan")
 	// ErrConflict: another transaction holds a key, and this one has to give way. Nothing was done. Begin
-	// anew. Nodes get it, and the callers of batches that do not wait (Command.NoWait).
+	// anew. Of the commands for shards, only those that nodes send get it.
 	ErrConflict = errors.New("another transaction holds a key; begin anew")
 	// ErrLeaseExists: a grant names the ID of a lease that exists, or is still ending. Nothing was done.
 	ErrLeaseExists = errors.New("a lease with this ID exists; name another ID, or let the cluster choose one")

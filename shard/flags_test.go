@@ -26,9 +26,6 @@ func TestAFlagIsNeverDecodedAsAnother(t *testing.T) {
 			reflect.ValueOf(&c).Elem().FieldByIndex(field.Index).SetBool(true)
 			got := Command{Kind: c.Kind}
 			got.decodeFlags(c.encodeFlags())
-			if c.Kind == KindBatch && (c.NoWait || c.NoScreen) {
-				c.NoWait, c.NoScreen = true, true // Check refuses either alone
-			}
 			if names := setFlags(&got); names != nil {
 				kept = true
 				if !reflect.DeepEqual(names, setFlags(&c)) {
@@ -50,17 +47,6 @@ func TestDecodedFlagsAreEncodedAgain(t *testing.T) {
 			want := flags < flagBit7 || c.Kind == KindScan || c.Kind == KindSplit
 			if valid != want || int(c.encodeFlags()) != flags {
 				t.Fatalf("flags %#x of kind %d: valid is %v, encoded as %#x", flags, kind, valid, c.encodeFlags())
-			}
-		}
-	}
-}
-
-func TestNoWaitAndNoScreenGoTogether(t *testing.T) {
-	c := Command{Kind: KindBatch, Then: []BatchOp{{Kind: KindGet, Key: UserKey([]byte("k"))}}}
-	for _, c.NoWait = range []bool{false, true} {
-		for _, c.NoScreen = range []bool{false, true} {
-			if err := c.Check(); (err == nil) != (c.NoWait == c.NoScreen) {
-				t.Errorf("%v: %v", setFlags(&c), err)
 			}
 		}
 	}

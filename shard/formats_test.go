@@ -454,7 +454,7 @@ func TestFormatOfPolls(t *testing.T) {
 	} {
 		c.Poll = true
 		var got Command
-		if err := DecodeCommand(s.Bytes(c.Kind.Name(), AppendCommand(nil, &c)), &got); err != nil || !got.Poll || got.NoWait {
+		if err := DecodeCommand(s.Bytes(c.Kind.Name(), AppendCommand(nil, &c)), &got); err != nil || !got.Poll {
 			t.Errorf("decoded %+v, %v", got, err)
 		}
 	}

@@ -39,7 +39,7 @@ func sampleCommands() []struct {
 		{"scan", Command{Kind: KindScan, Op: op, Start: []byte("\x02a"), End: []byte("\x02b"), Limit: 10, Bytes: 1000}},
 		{"scan, reverse, keys only", Command{Kind: KindScan, Op: op, Start: []byte("\x02"), End: []byte("\x03"), Reverse: true, KeysOnly: true, Revision: 9}},
 		{"get at a revision, at any replica", Command{Kind: KindGet, Op: op, Revision: 12345, AnyReplica: true, Key: []byte("\x02key")}},
-		{"batch", Command{Kind: KindBatch, Op: op, StartRevision: 7, NoWait: true, NoScreen: true, Age: 299,
+		{"batch", Command{Kind: KindBatch, Op: op, StartRevision: 7, ignoredFlags: flagBit6, Age: 299,
 			Compares: []Compare{{Kind: CompareValue, Key: []byte("\x02a"), Value: []byte("v")}, {Kind: CompareRevision, Key: []byte("\x02b"), Revision: 300},
 				{Kind: CompareAbsent, Key: []byte("\x02c")}, {Kind: ComparePresent, Key: []byte("\x02d")},
 				{Kind: CompareUnchanged, Key: []byte("\x02e"), End: []byte("\x02f"), Revision: 299}},

@@ -135,7 +135,6 @@ var plantedBugs = []struct {
 	{planted.PartWritesBesideFailedAdd, 10, failedAddWritesNothing, wrongOutcome, "", "AddsWhileShardsChange"},
 	{planted.AddFailsInIdleList, 10, "only the chosen list counts", wrongOutcome, "", "AddsWhileShardsChange"},
 	{planted.LargeRetryOmitsFailedAdd, 10, "a retry is told the same", "a retry is not told", "", "FailedAddLosesItsLeader"},
-	{planted.AddsConflict, 10, "adds do not conflict", "reaches a caller: another transaction", "", "AddsWhileShardsChange"},
 	{planted.GuardIgnoresEarlierWrite, 20, "a compare holds where its write lands", wrongResult + "|has wrong versions", "", "GuardsOfFewKeys"},
 	{planted.FailureAtLastRevision, 20, "a failed compare is in real-time order", "do not follow real time|" + wrongResult, "", ""},
 	{planted.PreviousKeptOverEntries, 20, "a compare holds where its write lands", wrongResult + "|has wrong versions", "", ""},

@@ -100,7 +100,7 @@ func (wc *workloadClient) randomAdd() shard.Command {
 	case dice < 5:
 		return shard.Command{Kind: shard.KindBatch, Then: adds[:1]}
 	case dice < 8: // as a transaction of the Go client sends them
-		return shard.Command{Kind: shard.KindBatch, Then: adds, NoWait: true, NoScreen: true}
+		return shard.Command{Kind: shard.KindBatch, Then: adds}
 	case dice < 9:
 		cmd := w.largeDelete(w.randomWideSpan())
 		deleted := spanOf(&cmd.Then[0])

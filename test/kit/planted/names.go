@@ -42,7 +42,6 @@ const (
 	FenceOmitsFailedAdd         Bug = "add-fence: a shard that asks is not told of the failure"
 	AddFailsInIdleList          Bug = "add-idle: an add fails in the list that is not chosen"
 	LargeRetryOmitsFailedAdd    Bug = "add-large: the retry of a large batch is not told of the failure"
-	AddsConflict                Bug = "add-conflict: a batch with adds gives up when it meets another"
 	AddUnread                   Bug = "add-rights: an add needs no read"
 	RetryGuardedByLeader        Bug = "guard-retry: the leader evaluates a marked attempt"
 	GuardIgnoresEarlierWrite    Bug = "guard-same-key: earlier write of the entry ignored"
@@ -492,7 +491,7 @@ func Bugs() []Bug {
 		SharedPartsEndInAnyOrder, SharedNearOverflow, SumOfSharedPrepare,
 		AppendBlocksNoScan, AppendStampedAtPrepare, AppendInEveryShare, AppendRepeated,
 		AddWraps, AddRepeatedOnLatest, AddDropsLease, AddAttachesKey, FailedAddKeepsWrites, FailedAddOfPartIgnored,
-		PartWritesBesideFailedAdd, FenceOmitsFailedAdd, AddFailsInIdleList, LargeRetryOmitsFailedAdd, AddsConflict, AddUnread,
+		PartWritesBesideFailedAdd, FenceOmitsFailedAdd, AddFailsInIdleList, LargeRetryOmitsFailedAdd, AddUnread,
 		PinIgnoresZones, PinBlocksRepair, PinBlocksDrain, PinnedLeaderBalanced, PinBoundaryMerged, PinFillsDisk,
 		PinUnchecked, PinRepairedOutside,
 		SweepAborted, CursorIgnored, FreedBeforeStep, WaitRestarted, LeasedKeyFree,
