@@ -21,7 +21,6 @@ type kindTraits byte
 const (
 	logged kindTraits = 1 << iota
 	ranged
-	transactional
 	aboutLeases
 	changesLease
 	compacts
@@ -57,10 +56,10 @@ var kinds = [256]struct {
 	KindCompareDigest:  {"compare-digest", SenderLeader, logged},
 	KindSplit:          {"split", SenderLeader, logged},
 
-	KindEvaluate: {"evaluate", SenderNode, transactional},
-	KindPrepare:  {"prepare", SenderNode, logged | transactional},
-	KindResolve:  {"resolve", SenderNode, logged | transactional},
-	KindFence:    {"fence", SenderNode, logged | transactional},
+	KindEvaluate: {"evaluate", SenderNode, 0},
+	KindPrepare:  {"prepare", SenderNode, logged},
+	KindResolve:  {"resolve", SenderNode, logged},
+	KindFence:    {"fence", SenderNode, logged},
 	KindDecide:   {"decide", SenderLeader, logged},
 	KindForget:   {"forget", SenderLeader, logged},
 
@@ -130,10 +129,6 @@ func (k Kind) IsWrite() bool { return kinds[k].traits&logged != 0 }
 
 // IsInternal reports whether only a shard's leader proposes commands of this kind, and they take no revision.
 func (k Kind) IsInternal() bool { return k.Sender() == SenderLeader && k != KindDecide }
-
-// IsTransactional reports whether commands of this kind belong to a transaction over several shards, and
-// are sent by nodes.
-func (k Kind) IsTransactional() bool { return kinds[k].traits&transactional != 0 }
 
 // IsRange reports whether commands of this kind have a range, [Start, End), instead of keys.
 func (k Kind) IsRange() bool { return kinds[k].traits&ranged != 0 }

@@ -41,7 +41,6 @@ func TestTableOfKinds(t *testing.T) {
 			[]Kind{1, 2, 3, 4, 7, 8, 11, 12, 13, 14, 16, 17, 18, 19, 20, 43, 44, 45, 47, 51, 52, 53, 54, 55,
 				56, 57, 60, 62, 63}},
 		{"internal", Kind.IsInternal, []Kind{11, 12, 13, 14, 20, 47, 51, 53, 54, 56}},
-		{"transactional", Kind.IsTransactional, []Kind{15, 16, 17, 18}},
 		{"ranges", Kind.IsRange, []Kind{6, 8, 59}},
 		{"about leases", Kind.IsAboutLeases, []Kind{26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36}},
 		{"change a lease", Kind.ChangesLease, []Kind{26, 27}},
