@@ -70,10 +70,9 @@ func (c *Command) HasAdd() bool {
 	return c.anyOp(func(o *BatchOp) bool { return o.Kind == KindAdd })
 }
 
-// FailedAdd returns the place of the first add that has failed among the results of a list, or -1. Only such a result
-// has Found without a Revision. Its Value is the counter that would overflow, and empty if the key has another value.
+// FailedAdd returns the place of the first add that has failed among the results of a list, or -1.
 func FailedAdd(results []Result) int {
-	return slices.IndexFunc(results, func(r Result) bool { return r.Found && r.Revision == 0 })
+	return slices.IndexFunc(results, func(r Result) bool { return r.AddFailed })
 }
 
 // KeepOnlyFailedAdd reports whether an add has failed among the results of a list. If so it clears all other results,

@@ -81,9 +81,12 @@ func TestFormatOfAdds(t *testing.T) {
 	if d.Parts = nil; !reflect.DeepEqual(FencedDecision(d.Attempt, &fenced), d) {
 		t.Errorf("a fence returns %+v for %+v", fenced, d)
 	}
-	failure := Result{Found: true, Results: []Result{{Revision: 5}, {Found: true, Value: []byte("-5")}, {Found: true}}}
+	failure := Result{Found: true, Results: []Result{{Revision: 5}, {AddFailed: true, Value: []byte("-5")}, {AddFailed: true}}}
 	KeepOnlyFailedAdd(failure.Results)
-	s.Bytes("result with an add that has failed", appendResult(nil, &failure))
+	r := newReader(s.Bytes("result with an add that has failed", appendResult(nil, &failure)))
+	if got := r.result(resultKnown); r.Done() != nil || !reflect.DeepEqual(got, failure) {
+		t.Errorf("%+v is decoded as %+v: %v", failure, got, r.Done())
+	}
 	s.Check()
 }
 

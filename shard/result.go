@@ -24,6 +24,9 @@ type Result struct {
 	Revision Revision
 	// Found reports whether a get found a value, or all compares held.
 	Found bool
+	// AddFailed marks the result of an add that has failed, among the Results of a batch. Value is then the counter that
+	// would overflow, and empty if the key has another value. It is encoded as Found without a Revision.
+	AddFailed bool
 	// Value is what a get found; the counter after an increment (8 bytes, big endian); the
 	// current value if the compare of a KindCompareAndPut did not hold; or the compacted
 	// revision (see Revisions).
@@ -173,7 +176,7 @@ const usualRowOverheadBytes = 32
 
 func appendResult(b []byte, res *Result) []byte {
 	var flags byte
-	if res.Found {
+	if res.Found || res.AddFailed {
 		flags |= resultFound
 	}
 	if len(res.Value) > 0 {
@@ -233,6 +236,15 @@ func appendResult(b []byte, res *Result) []byte {
 	return b
 }
 
+// operationResult decodes one of the Results of a batch. Whatever an operation finds has a revision.
+func (r *reader) operationResult() Result {
+	res := r.result(resultKnown &^ resultList)
+	if res.Found && res.Revision == 0 {
+		res.Found, res.AddFailed = false, true
+	}
+	return res
+}
+
 // result decodes what appendResult appended, with no other flags than those allowed.
 func (r *reader) result(allowed byte) Result {
 	var res Result
@@ -276,7 +288,7 @@ func (r *reader) result(allowed byte) Result {
 		}
 		res.Results = make([]Result, n)
 		for i := range res.Results {
-			res.Results[i] = r.result(resultKnown &^ resultList)
+			res.Results[i] = r.operationResult()
 		}
 	}
 	return res

@@ -243,7 +243,7 @@ func TestResponsesRoundTrip(t *testing.T) {
 				p.Result.Resume = append([]byte{}, drawBytes(t, "resume")...)
 			}
 			for range rapid.IntRange(0, 2).Draw(t, "results") {
-				p.Result.Results = append(p.Result.Results, Result{Found: true, Value: drawBytes(t, "found"), KeyMeta: KeyMeta{4, 5, 6}, Rows: slices.Clone(p.Result.Rows)})
+				p.Result.Results = append(p.Result.Results, Result{Revision: 5, Found: true, Value: drawBytes(t, "found"), KeyMeta: KeyMeta{4, 5, 6}, Rows: slices.Clone(p.Result.Rows)})
 			}
 			if c := p.Result.Clone(); fmt.Sprintf("%+v", c) != fmt.Sprintf("%+v", p.Result) {
 				t.Fatalf("%+v is the clone of %+v", c, p.Result)

@@ -20,7 +20,7 @@ func (l *batchList) add(o *shard.BatchOp, res *shard.Result) error {
 	}
 	sum, err := shard.AddToCounter(o.Key, v.value, v.rev != 0, o.Delta)
 	if failure, ok := errors.AsType[*shard.CounterError](err); ok {
-		l.addFailed, res.Found = true, true
+		l.addFailed, res.AddFailed = true, true
 		if failure.Overflow {
 			res.Value = shard.FormatCounter(failure.Counter)
 		}

@@ -292,7 +292,7 @@ func (c *Cluster) runOperation(o *shard.BatchOp, revision shard.Revision) (res s
 		}
 		sum, err := shard.AddToCounter(o.Key, v.bytes, ok, o.Delta)
 		if err != nil {
-			return shard.Result{Found: true, Value: v.bytes}, nil
+			return shard.Result{AddFailed: true, Value: v.bytes}, nil
 		}
 		res = shard.Result{Found: true, Value: shard.FormatCounter(sum), Revision: ownRevision}
 		return res, []write{{key: string(o.Key), bytes: res.Value, lease: v.lease}}

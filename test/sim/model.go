@@ -144,7 +144,7 @@ func (m *model) batch(c *shard.Command, rev shard.Revision) modelResult {
 		case shard.KindPut:
 			out.changes[string(o.Key)] = version{revision: own, found: true, value: string(o.Value), meta: m.get(string(o.Key), rev-1).meta.AfterPut(own, o.Lease)}
 		case shard.KindAdd:
-			if res = m.add(o, rev, &out); res.Revision == 0 {
+			if res = m.add(o, rev, &out); res.AddFailed {
 				return failedAdd(out.result.Found, ops, i, res)
 			}
 			if c.DeletesAll() { // its caller reads the sum

@@ -18,15 +18,15 @@ func (v version) counter() (*big.Int, bool) {
 // attachedAt returns the revision of the put that gave a value its lease.
 func (v version) attachedAt() shard.Revision { return cmp.Or(v.attached, v.revision) }
 
-// add evaluates an add within a batch. It shares no code with the product. The result of one that fails has no revision.
+// add evaluates an add within a batch. It shares no code with the product.
 func (m *model) add(o *shard.BatchOp, rev shard.Revision, out *modelResult) shard.Result {
 	before := m.get(string(o.Key), rev-1)
 	n, isCounter := before.counter()
 	if !isCounter {
-		return shard.Result{Found: true}
+		return shard.Result{AddFailed: true}
 	}
 	if !n.Add(n, big.NewInt(o.Delta)).IsInt64() {
-		return shard.Result{Found: true, Value: []byte(before.value)}
+		return shard.Result{AddFailed: true, Value: []byte(before.value)}
 	}
 	sum := version{revision: rev, found: true, value: n.String(), meta: before.meta.AfterPut(rev, before.meta.Lease)}
 	if !before.found {
