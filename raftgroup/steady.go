@@ -161,7 +161,7 @@ const (
 	// burstIntervals is the number of intervals of heartbeats for which a steady leader waits for a next entry.
 	burstIntervals = 2
 	// The time for which steady followers let entries wait doubles with each groupsPerDoubling groups of the host. It
-	// stays below the age that stale reads allow such a node. Otherwise they would need a closure for each busy shard.
+	// stays below the age that stale reads allow such a node. Otherwise each busy shard would have to be closed.
 	groupsPerDoubling = 500
 	doublingsMax      = 2
 )

@@ -8,16 +8,16 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// arrive notes the arrival of a write that its leader has admitted. The arrival can prove that the oracle still led, and
-// so spares the write a round trip.
+// arrive notes the arrival of a write that its leader has admitted. The arrival can prove that the oracle still led,
+// and so spares the write a round trip.
 //
 // # The simple case
 //
 // A batch asks for its revisions, and a roll call confirms the oracle afterwards (package revision). That takes as long
 // as the batch's replication, and the next batch waits for both.
 //
-// But a write must follow only the writes that were acknowledged before it began. So it is enough that the oracle had no
-// successor at some moment after that, however long before the allocation. Each write notes what can prove this
+// But a write must follow only the writes that were acknowledged before it began. So it is enough that the oracle had
+// no successor at some moment after that, however long before the allocation. Each write notes what can prove this
 // (rollcall.Arrival):
 //
 //   - A node that passes a write on includes a voucher. For example, nodes A, B and C have the meta shard, and A leads
@@ -152,8 +152,8 @@ func (s *Store) oracleTerm() uint64 {
 }
 
 // assertKnown panics unless the node knows a revision up to which this leader closes its shard. It is called where a
-// closed revision is published, and before the leader waits for its writes: those that it does not wait for rely on the floor.
-// No write has InitialRevision, so nobody needs to know that.
+// closed revision is published, and before the leader waits for its writes: those that it does not wait for rely on the
+// floor. No write has InitialRevision, so nobody needs to know that.
 func (r *Replica) assertKnown(closed shard.Revision) {
 	if known := r.store.NewestRevision(); closed > max(known, shard.InitialRevision) {
 		panic(fmt.Sprintf("shard %d is closed up to revision %d, and its node knows only %d", r.shardID, closed, known))
@@ -167,7 +167,8 @@ type takeOvers struct {
 	informed atomic.Uint64
 }
 
-// inform is called on the queue of the closed.Tracker, when the node knows a revision that was the newest after a takeover.
+// inform is called on the queue of the closed.Tracker, when the node knows a revision that was the newest after a
+// takeover.
 func (t *takeOvers) inform(takeOver uint64) { t.informed.Store(max(t.informed.Load(), takeOver)) }
 
 // noteTakeOver is called before the leader admits writes in its new term or span.

@@ -30,10 +30,11 @@ import (
 // Once a backlog forms, it moves to an overload.Queue, which is fair among callers.
 //
 //   - Reads move there when the oldest has waited for readBacklogAfter (readBacklog).
-//   - A node limits its flights to the work that it completes in about flightTime (flightLimit). For example, if flights
-//     with a cost of 10,000 take 400 ms, the limit falls to about 5,000. The other writes wait in the backlog of their
-//     replica (writeBacklog). A replica never waits for the flights of another one, which may have lost its quorum. It
-//     only takes smaller batches. Round trips and syncs add to flightTime, because a smaller flight would pay them too.
+//   - A node limits its flights to the work that it completes in about flightTime (flightLimit). For example, if
+//     flights with a cost of 10,000 take 400 ms, the limit falls to about 5,000. The other writes wait in the backlog
+//     of their replica (writeBacklog). A replica never waits for the flights of another one, which may have lost its
+//     quorum. It only takes smaller batches. Round trips and syncs add to flightTime, because a smaller flight would
+//     pay them too.
 //   - A batch over several shards waits on its coordinator, before it begins (crossShardBatch).
 //
 // Invariant: a request is dropped only before it has had an effect, and it gets ErrBusy. So dropping a request whose

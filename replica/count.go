@@ -25,10 +25,10 @@ import (
 //
 // # The rule
 //
-// A replica of some size keeps an index (indexIfLarge), which follows each batch that it applies (recordCounts). Package
-// keycount explains it. With segments of 2,048 keys, a count of those 100,000 keys adds up about 48 numbers, and walks
-// only the two segments that its bounds cut. If keys have no segment yet, as after a split, the count waits for a build
-// or goes to the leader (awaitIndex).
+// A replica of some size keeps an index (indexIfLarge), which follows each batch that it applies (recordCounts).
+// Package keycount explains it. With segments of 2,048 keys, a count of those 100,000 keys adds up about 48 numbers,
+// and walks only the two segments that its bounds cut. If keys have no segment yet, as after a split, the count waits
+// for a build or goes to the leader (awaitIndex).
 //
 // The index may be ahead of the view. That does no harm: a read at a revision is served only when its range can get no
 // further change up to that revision, and the index has each change before the view does. For example, a count at

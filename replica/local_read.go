@@ -207,8 +207,8 @@ func (lr *LocalReader) covering(span shard.Span) (all []stableReplica, err error
 	return nil, errors.New("it lacks a shard")
 }
 
-// commonRevision returns the newest revision up to which all replicas are closed. One that no leader has closed, as just
-// after a split, is known up to its last write. That may be of any age, so it may hide later writes of the others
+// commonRevision returns the newest revision up to which all replicas are closed. One that no leader has closed, as
+// just after a split, is known up to its last write. That may be of any age, so it may hide later writes of the others
 // only if it is not below the store's record.
 func (lr *LocalReader) commonRevision(all []stableReplica) (shard.Revision, error) {
 	closed, unclosed, applied := shard.MaxRevision, shard.MaxRevision, shard.InitialRevision

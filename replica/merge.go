@@ -38,8 +38,8 @@ import (
 //
 // # What breaks: a step fails
 //
-// A merge can always be tried later, so it aborts: if the freeze is refused, if a node is not ready within mergeTimeout,
-// and if a new leader finds it open.
+// A merge can always be tried later, so it aborts: if the freeze is refused, if a node is not ready within
+// mergeTimeout, and if a new leader finds it open.
 //
 //	KindAbortMerge
 //	                    KindThaw
@@ -57,19 +57,19 @@ import (
 // Node C has answered that it is ready, and its replica of left then lags. A and B commit the merge, so shard right is
 // gone for them. If C erased its replica of right now, it would have no data to take over when it applies the commit.
 //
-// The rule: the frozen replica is pinned while the left one is open with the same merge (Store.Pinned). A pinned replica
-// gets no snapshot, and is not erased (raftgroup/merge.go).
+// The rule: the frozen replica is pinned while the left one is open with the same merge (Store.Pinned). A pinned
+// replica gets no snapshot, and is not erased (raftgroup/merge.go).
 //
-// A pin is no state of its own. It follows from the two published descriptors, so a restart restores it, and nothing has
-// to release it. A replica that is not frozen yet needs none: the node has not been ready, and a snapshot may be its
-// only way to the freeze.
+// A pin is no state of its own. It follows from the two published descriptors, so a restart restores it, and nothing
+// has to release it. A replica that is not frozen yet needs none: the node has not been ready, and a snapshot may be
+// its only way to the freeze.
 //
 // Two things could begin just before the pin, and end after the answer:
 //
 //   - A snapshot of the right shard. It is reserved under the lock that readyToMerge takes, and the node is not ready
 //     while it is.
-//   - The erasure of the right replica. That replica stops before it looks for a pin, and readyToMerge looks at it after
-//     the left one. So either the replica finds the pin, or readyToMerge finds it stopped.
+//   - The erasure of the right replica. That replica stops before it looks for a pin, and readyToMerge looks at it
+//     after the left one. So either the replica finds the pin, or readyToMerge finds it stopped.
 type mergeRun struct {
 	r    *Replica
 	term uint64

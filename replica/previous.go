@@ -27,8 +27,8 @@ import (
 //   - A later leader. Its entries follow the write, or the write is never applied.
 //   - A restore. If it was published, the header says nothing. One that begins later ends above the write's revision.
 //
-// recentKeys stands in for the view where it has the key. So does what was read before the allocation (screen.go), if the
-// replica has published no entry since.
+// recentKeys stands in for the view where it has the key. So does what was read before the allocation (screen.go), if
+// the replica has published no entry since.
 //
 // One view serves many shards, as in readQueue. The pool is not DiskPool, where writes would wait for reads.
 type previousReader struct {

@@ -35,9 +35,9 @@ import (
 // Invariant: before a write with ranges is proposed, the leader has found at most DeleteRangeVersionsMax keys with
 // values in them. A later attempt also counts the versions since its start revision.
 //
-// Deleted keys do not count: no caller could narrow a range that is empty. A replica passes each of them once, and jumps
-// over them afterwards (storage/dead_spans.go). A batch that only reads takes the same walk to pass them, and is not
-// refused (passDeletedKeys).
+// Deleted keys do not count: no caller could narrow a range that is empty. A replica passes each of them once, and
+// jumps over them afterwards (storage/dead_spans.go). A batch that only reads takes the same walk to pass them, and is
+// not refused (passDeletedKeys).
 //
 // A range that is deleted counts whole, and not only the keys that are removed, because a later attempt looks in all of
 // it for what earlier ones wrote. And the leader refuses a wide range instead of narrowing it: with the unchanged range
@@ -48,9 +48,9 @@ import (
 // The range of an append counts only for a later attempt. But the walk also looks for stamps from the future, which an
 // import or a restore of a prefix may bring from a cluster with higher revisions. For example, a restored key has the
 // stamp 5,000, and this cluster is at revision 90. Appends would sort before that key, and a reader that has passed it
-// would miss every one. So the leader refuses an append while its prefix has a stamp that this cluster has not allocated
-// yet. It looks only at the first key above the newest revision that it knows. Stamps begin with zeros, so that is the
-// one.
+// would miss every one. So the leader refuses an append while its prefix has a stamp that this cluster has not
+// allocated yet. It looks only at the first key above the newest revision that it knows. Stamps begin with zeros, so
+// that is the one.
 func (w *write) checkWidth(c *shard.Command) {
 	own := *c
 	if t := c.Transaction; t != nil {

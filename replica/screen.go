@@ -22,13 +22,13 @@ import (
 //
 // # The rule
 //
-// The leader evaluates the compares first, if the batch writes nothing when they fail. It reads its node's engine, which
-// has all replicas of the node, and asks nobody.
+// The leader evaluates the compares first, if the batch writes nothing when they fail. It reads its node's engine,
+// which has all replicas of the node, and asks nobody.
 //
-// Invariant: the screen is only advice. The log evaluates a batch that passes. A compare that does not pass is evaluated
-// again at the newest revision (answerAsRead), and the write goes on if it holds there. For example, the node's follower
-// of another shard still has version 3 of a key, and the batch rightly expects 4. So the screen may be out of date, or
-// see a replica in the middle of a split, a merge or a snapshot.
+// Invariant: the screen is only advice. The log evaluates a batch that passes. A compare that does not pass is
+// evaluated again at the newest revision (answerAsRead), and the write goes on if it holds there. For example, the
+// node's follower of another shard still has version 3 of a key, and the batch rightly expects 4. So the screen may be
+// out of date, or see a replica in the middle of a split, a merge or a snapshot.
 //
 // However such a batch fails, its result names a revision at which it does (failedResult). Its caller can read at that
 // revision, and need not ask again which branch to take.
@@ -46,8 +46,9 @@ import (
 // the next batch, finds version 4, and is answered without a revision.
 //
 // Invariant: a plain write takes effect only if the compares hold on the state before it. They held on the key's
-// previous value, and by the invariant of previousReader that is the value which the write replaces. So a later attempt,
-// which has the retry mark and goes through the log as a batch, finds the version and evaluates to the same result.
+// previous value, and by the invariant of previousReader that is the value which the write replaces. So a later
+// attempt, which has the retry mark and goes through the log as a batch, finds the version and evaluates to the same
+// result.
 //
 // The first evaluation decides nothing: the read evaluates the compares again, and lets the write go on if they hold
 // there. Wherever the leader does not know the key, the batch enters the log as it is. So it does while an earlier

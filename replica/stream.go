@@ -24,8 +24,8 @@ import (
 // # What breaks
 //
 // The earlier attempt may still be on its way: in a frame that is in flight, or as a write that waits here for a
-// revision or for its group. For example, a put waits on stream 1, and its repetition on stream 2 is applied first. That
-// finds nothing, and writes. If the first attempt then entered the log, the put would take effect twice.
+// revision or for its group. For example, a put waits on stream 1, and its repetition on stream 2 is applied first.
+// That finds nothing, and writes. If the first attempt then entered the log, the put would take effect twice.
 //
 // # The rule
 //

@@ -24,15 +24,16 @@ import (
 //
 // # What breaks
 //
-// A watch of shards 2 and 3 delivers events in the order of their revisions. If shard 3 has an event at revision 90, and
-// shard 2 was last written at 50, the watch cannot deliver it: shard 2 may still have a write with revision 85 on its
-// way.
+// A watch of shards 2 and 3 delivers events in the order of their revisions. If shard 3 has an event at revision 90,
+// and shard 2 was last written at 50, the watch cannot deliver it: shard 2 may still have a write with revision 85 on
+// its way.
 //
 // # The rule
 //
 // A shard without writes is closed up to the revision X of another shard's event. That is what a read at X finds out
-// (read_at_revision.go): wait for the own writes up to X, confirm the leadership, apply the commit index. The parts that
-// exist at that moment may still write below X, so X counts when they have ended. Later parts get revisions above X.
+// (read_at_revision.go): wait for the own writes up to X, confirm the leadership, apply the commit index. The parts
+// that exist at that moment may still write below X, so X counts when they have ended. Later parts get revisions above
+// X.
 //
 // An idle shard takes no turn for that. Any goroutine may close it up to X after these steps, in this order:
 //
@@ -58,9 +59,9 @@ import (
 //
 // # Exceptions
 //
-// The part of a large delete may last for minutes. It does not keep the shard from closing: the feed holds back only the
-// watches of its keys (feedBarriers). A merge ends the feeds of both shards: right's when it is frozen, because left may
-// write its keys from then on.
+// The part of a large delete may last for minutes. It does not keep the shard from closing: the feed holds back only
+// the watches of its keys (feedBarriers). A merge ends the feeds of both shards: right's when it is frozen, because
+// left may write its keys from then on.
 type feedSource struct {
 	r      *Replica
 	target shard.Target

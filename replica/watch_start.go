@@ -15,7 +15,8 @@ import (
 //
 // # The simple case
 //
-// A read of the latest state ignores the writes that are on their way. They are not acknowledged, so they may follow it.
+// A read of the latest state ignores the writes that are on their way. They are not acknowledged, so they may follow
+// it.
 //
 // # What breaks
 //

@@ -21,18 +21,19 @@ import (
 //
 // # What breaks
 //
-// That costs each write a round trip to the meta shard's leader and an entry, so the writes of a replica share both. But
-// an allocation must not serve a write that arrived after it was sent, or revisions would not be in real-time order.
+// That costs each write a round trip to the meta shard's leader and an entry, so the writes of a replica share both.
+// But an allocation must not serve a write that arrived after it was sent, or revisions would not be in real-time
+// order.
 //
 // For example, the oracle gives revisions 10 and 11 to shard 2. While that answer travels, a client's put in shard 3
-// gets revision 12 and is acknowledged. If the client's next put, in shard 2, took revision 11, it would precede the put
-// that it follows.
+// gets revision 12 and is acknowledged. If the client's next put, in shard 2, took revision 11, it would precede the
+// put that it follows.
 //
 // # The rule
 //
-// A replica has one batch of writes at a time, which takes all that wait unless the node is overloaded (backlog.go). The
-// next batch begins when all earlier writes have their outcome. One step at a time owns the batch, so writes enter the
-// log in the order of their revisions. The batch goes through the stages of advance. From the allocation of its
+// A replica has one batch of writes at a time, which takes all that wait unless the node is overloaded (backlog.go).
+// The next batch begins when all earlier writes have their outcome. One step at a time owns the batch, so writes enter
+// the log in the order of their revisions. The batch goes through the stages of advance. From the allocation of its
 // revisions until every write has an outcome, it is a flight.
 //
 // Reads at a revision wait here for the writes whose revision may not be above it (read_at_revision.go). For example,
@@ -42,10 +43,10 @@ import (
 // # Several batches in flight
 //
 // Between distant nodes a write would wait half a round trip for the batch before it. So if the round trip is long, the
-// next batch may begin when the last one is proposed: an eighth of the round trip after that one began, and with at most
-// eight in flight. With a round trip of 80 ms, batches are at least 10 ms apart. On a fast network the next batch waits,
-// because large batches cost less CPU, unless only validated decisions are left (validate.go). Still one batch at a time
-// allocates and proposes. Two arguments need care:
+// next batch may begin when the last one is proposed: an eighth of the round trip after that one began, and with at
+// most eight in flight. With a round trip of 80 ms, batches are at least 10 ms apart. On a fast network the next batch
+// waits, because large batches cost less CPU, unless only validated decisions are left (validate.go). Still one batch
+// at a time allocates and proposes. Two arguments need care:
 //
 //   - What the leader reads of a key may be overwritten by a batch in flight: it reads version 3, and the flight writes
 //     version 4. So a batch that overlaps another has no Header.Previous, and its guarded writes enter the log whole.

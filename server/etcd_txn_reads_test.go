@@ -159,7 +159,7 @@ func TestFollowersServeReadsAtTheNewestRevision(t *testing.T) {
 				}
 			}
 		})
-		// On a busy machine a closure may be late, and then the leader serves the read.
+		// On a busy machine a closed revision may be late, and then the leader serves the read.
 		if reads := rounds * followers * max(form.ranges, 1); served < float64(reads)/2 {
 			t.Errorf("%s: followers have served %v of their %d reads", form.name, served, reads)
 		}

@@ -40,7 +40,7 @@
 //	lease            now, by the leader's clock            polls, whose results are checked   0     Need.AcceptsLease
 //	                                                       again or may be old; all that
 //	                                                       kv.trust_clocks allows
-//	named revision   after that revision was allocated,    reads at a revision, closures,     0     Need.Revision
+//	named revision   after that revision was allocated,    reads at a revision, closing one,  0     Need.Revision
 //	                 by any answer, call or voucher        the progress of watches
 //	voucher          when the request was sent, if the     a node's request for revisions;    0     Arrival.Vouchers
 //	                 two nodes are a quorum                a write that a node passes on;

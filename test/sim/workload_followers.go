@@ -9,7 +9,7 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// readAtFollower runs a random read whose revision a node chooses, or that a closure may serve. The model checks each
+// readAtFollower runs a random read whose revision a node chooses, or that a follower may serve. The model checks each
 // like any read at a revision.
 func (wc *workloadClient) readAtFollower(key []byte, timeout time.Duration, then func()) {
 	c := wc.workload.cluster
@@ -61,7 +61,7 @@ func (wc *workloadClient) readAtFollower(key []byte, timeout time.Duration, then
 	then() // the node may crash before it has the answer
 }
 
-// getNearby runs a later read of a transaction, for which the nearest replica asks for a closure.
+// getNearby runs a later read of a transaction, for which the nearest replica asks its leader.
 func (wc *workloadClient) getNearby(key []byte, rev shard.Revision, timeout time.Duration, then func()) {
 	get := shard.Command{Kind: shard.KindGet, Key: key, Revision: max(rev, shard.InitialRevision), AnyReplica: true,
 		Stale: true}

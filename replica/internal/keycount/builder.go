@@ -45,8 +45,8 @@ const (
 	WaitedTooLong // behind the builds of other replicas
 )
 
-// WaitMax bounds that wait. Then the count gets an empty page, and its client asks again. Otherwise the last of many shards on
-// a slow disk would let the request time out, although the node makes progress.
+// WaitMax bounds that wait. Then the count gets an empty page, and its client asks again. Otherwise the last of many
+// shards on a slow disk would let the request time out, although the node makes progress.
 const WaitMax = time.Second
 
 type builderState int

@@ -19,8 +19,8 @@ func measureTime(keys, bytes int) time.Duration {
 	return time.Duration(max(float64(bytes)/measureBytesPerSecond, float64(keys)/measureKeysPerSecond) * float64(time.Second))
 }
 
-// pacedWalk reads a shard in parts, and rests after each so that the walk keeps to the pace of measureTime. For example,
-// a part of 2,048 small keys may take about 10 ms. If it has taken 2 ms, a rest of 8 ms follows.
+// pacedWalk reads a shard in parts, and rests after each so that the walk keeps to the pace of measureTime. For
+// example, a part of 2,048 small keys may take about 10 ms. If it has taken 2 ms, a rest of 8 ms follows.
 //
 // It runs one walk at a time. The maintenance queue owns it.
 type pacedWalk struct {

@@ -17,8 +17,8 @@ import (
 // quotaCounter counts the pieces of the shards that this node leads; package quota explains the terms. Only a poll makes it work, and
 // each poll replaces the pieces that wait. So it has no timer while the cluster is idle.
 //
-// A piece is read in parts, at the pace of measureTime. All parts come from one view. With a view for each, the count of a
-// queue would meet every entry twice: once at the head, and again at the tail.
+// A piece is read in parts, at the pace of measureTime. All parts come from one view. With a view for each, the count
+// of a queue would meet every entry twice: once at the head, and again at the tail.
 //
 // A large shard takes seconds, for which a small prefix would overshoot its quota. So shards of different sizes wait in different
 // lanes. Each lane runs one count, and the lanes take turns part by part.
