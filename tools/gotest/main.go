@@ -1,4 +1,4 @@
-// Command gotest runs go test, shows each package when it ends, and lists the tests that were skipped.
+// Command gotest runs go test, shows each package when it ends, and says which tests were skipped.
 //
 //	gotest [-long FILE] -- FLAGS AND PACKAGES OF GO TEST
 //
@@ -204,14 +204,7 @@ func (r *report) show(format string, args ...any) {
 
 func (r *report) printSummary() {
 	if len(r.long) > 0 {
-		fmt.Fprintf(r.out, "skipped %d long tests, which `make test-all` runs:\n", len(r.long))
-	}
-	names := map[string][]string{}
-	for _, t := range r.long {
-		names[t.pkg] = append(names[t.pkg], t.name)
-	}
-	for _, pkg := range slices.Sorted(maps.Keys(names)) {
-		fmt.Fprintf(r.out, "  %v: %s\n", test{pkg: pkg}, strings.Join(names[pkg], " "))
+		fmt.Fprintf(r.out, "skipped %d long tests; to run them, use `make test-all`\n", len(r.long))
 	}
 	for _, line := range r.skipped {
 		fmt.Fprintln(r.out, "skipped", line)

@@ -30,7 +30,7 @@ func TestReport(t *testing.T) {
 	if err := run(&out, []string{"-vet=off", "."}, longFile); err == nil {
 		t.Error("failed tests are no error")
 	}
-	for _, want := range []string{"wrong value", "last words", "p: TestLong\n", "p TestLacks: p_test.go:7: it takes root", "failed p TestFails/inner", "failed p TestExits"} {
+	for _, want := range []string{"wrong value", "last words", "skipped 1 long tests", "p TestLacks: p_test.go:7: it takes root", "failed p TestFails/inner", "failed p TestExits"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("%q is missing", want)
 		}
