@@ -82,8 +82,9 @@ func restoreCommand(cc *cli.Context) *cobra.Command {
 			"If several clusters have backed up to the location, such as an original and a restored one, the command " +
 			"does not guess which history you mean. It lists them, and you select one by passing any of its " +
 			"chains to --chain. That choice stays valid as the cluster takes further backups.\n\n" +
-			"This command requires an admin certificate or the root user. It is unrelated to `kiloraft debug " +
-			"restore`, which reads a node's store after a recovery." + cli.KeyHelp,
+			"A restore requires an admin certificate. If the cluster runs with --insecure and authentication is " +
+			"enabled, pass --user root instead.\n\n" +
+			"This command is unrelated to `kiloraft debug restore`, which reads a node's store after a recovery." + cli.KeyHelp,
 		Example: `  kiloraft restore --from ./backups --time "10m ago" --prefix user/
   kiloraft restore --from s3://backups/production-1 --time 2026-03-01T14:05:00Z`,
 		Args: noArguments,
