@@ -12,5 +12,5 @@
 // Two consumers have a fixed bound: 24 MiB for recently written keys, and 28 MiB for the recent events for watches.
 // All bounds are ceilings. The caches shrink to what the load uses (replica/cache_trim.go), and so does the garbage
 // (cmd/kiloraft/internal/process/memory_headroom.go).
-// docs/operating/deploying.md has the table for operators.
+// docs/reference/memory.md has the table for operators.
 package memory
