@@ -52,6 +52,15 @@ func TestDecodedFlagsAreEncodedAgain(t *testing.T) {
 	}
 }
 
+// Clients of 0.14.0 set bit 6 of a batch.
+func TestADecisionDropsTheIgnoredFlagsOfItsBatch(t *testing.T) {
+	batch := Command{Kind: KindBatch}
+	batch.decodeFlags(flagRetry | flagBit6)
+	if d := batch.Decide(&Share{}, &Transaction{}); d.encodeFlags() != flagRetry {
+		t.Errorf("the decision has the flags %08b", d.encodeFlags())
+	}
+}
+
 func TestReadAtIsEncodedInThePlaceOfCount(t *testing.T) {
 	for kind, sent := range map[Kind]Result{
 		KindGet: {ReadAt: 300}, KindBatch: {ReadAt: 300}, KindGrant: {ReadAt: 300},

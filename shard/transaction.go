@@ -214,6 +214,15 @@ type Decision struct {
 	SharesCounters bool
 }
 
+// Decide returns the command that decides a batch in the shard that has the share own.
+func (c *Command) Decide(own *Share, x *Transaction) Command {
+	d := *c
+	d.Kind, d.Transaction = KindDecide, x
+	d.Compares, d.Then, d.Else = own.Compares, own.Then, own.Else
+	d.ignoredFlags = 0 // a later release may give these bits a meaning in a decision
+	return d
+}
+
 // Resolve returns the command that ends the part in the shard of a key. A decision without a Revision stands for none.
 func (d *Decision) Resolve(key []byte) *Command {
 	return &Command{Kind: KindResolve, Key: key, Revision: d.Revision,
