@@ -54,6 +54,20 @@
 //   - message.go, send.go, receive.go, transport.go: bytes between nodes.
 //   - raftnode.go, stop.go, forgotten.go: raft panics, a replica fails, or a store has lost what it had synced.
 //
+// # Terms
+//
+//   - A shard is a range of keys, or span, with one raft group. Its descriptor lists the span and the replicas.
+//   - The meta shard holds the cluster's own records, and allocates the revisions that order the writes of all shards.
+//   - A node's incarnation grows with each start of its process. A tick is 100 ms.
+//   - A view is a snapshot of the engine. A state is published when goroutines other than the group's worker can see
+//     it.
+//   - An epoch is an uninterrupted period in which one node supports another (support.go). shard.Epoch is something
+//     else: the version of a descriptor.
+//   - On a host with many groups awake, a group is steady if it is a leader with support, or a follower whose promise
+//     is in force. A steady group is ticked only at its deadlines (steady.go).
+//   - An orphan is a frozen replica of an absorbed shard that the node's replica of the left shard will never take over
+//     (merge.go).
+//
 // # Invariants
 //
 //   - A vote or an acknowledgement leaves the node only after a sync that began when all
@@ -62,8 +76,9 @@
 //     one batch (apply.go).
 //   - A worker applies an entry that may take long only after a dry run has done its long reads (apply.go).
 //   - A replica's records are written on its own group's turn only. The exceptions hold neither term nor vote: the
-//     first state of a split's child (split.go), the tombstone of an absorbed replica (merge.go), and what its
-//     worker moves out of the journal between rounds (journal.go).
+//     first state of a split's child (split.go), the tombstone of an absorbed replica (merge.go), a snapshot that is
+//     ingested while the group is parked (snapshot.go), and what its worker moves out of the journal between rounds
+//     (journal.go).
 //   - A read is confirmed by a roll call, or by a ReadIndex that was requested after it arrived, and only
 //     while this replica leads and has applied an entry of its term (read.go). A lease confirms it only if the read or
 //     the node trusts the clock.
@@ -78,7 +93,7 @@
 //   - A replica is removed only on evidence that stays true forever. Its replica tombstone keeps
 //     delayed messages from creating it again without its votes (removal.go).
 //   - Index, term, configuration and data of a snapshot are read from one view of the engine.
-//     Term and vote are durable before the snapshot is installed.
+//     Term and vote are durable no later than the installed snapshot.
 //   - Every MsgSnap of raft ends in a report to raft.
 //   - After a failed write to the engine no group makes another step.
 //   - A panic of raft stops one replica, and nothing else. A log that raft refuses makes Load fail (raftnode.go).
@@ -104,13 +119,6 @@
 // carry the index too, and 0 means unknown. This tells the followers of an idle shard when they may truncate a long log
 // (log.go). Since cluster version 15, the header of a large snapshot has its size in that field, and 0 means
 // unknown (snapshot_limits.go).
-//
-// # Terms
-//
-//   - On a host with many groups awake, a group is steady if it is a leader with support, or a follower whose promise
-//     is in force. A steady group is ticked only at its deadlines (steady.go).
-//   - An orphan is a frozen replica of an absorbed shard that the node's replica of the left shard will never take over
-//     (merge.go).
 //
 // # Packages
 //

@@ -45,8 +45,9 @@ import (
 //	312 ms   The lease expires, so n1 is overdue. n3's requests have been punctual, so n2 misses n1, and tells n3.
 //	313 ms   n3 says the same. Two of three nodes miss n1, so n2 ends the epoch and wakes n1's followers.
 //
-// If n1 loses power instead, nothing refuses the connection, and n1 is overdue after the election timeout of 1 s. Any
-// request of n1 leads back to "heard". Each condition excludes one false alarm:
+// If n1 loses power instead, nothing refuses the connection, and n1 is overdue after the election timeout of 1 s. An
+// idle node asks less often and for a lease of 781 ms, and is overdue after about 1.5 s. Any request of n1 leads back
+// to "heard". Each condition excludes one false alarm:
 //
 //   - A connection that is reset can be opened again. So only a failed attempt to connect counts.
 //   - If n2 itself or the whole network has stalled, n3 is late too, and n2 does not miss n1.
@@ -72,6 +73,10 @@ import (
 //   - If replica 2's log ends at entry 11 and replica 3 has entry 12, replica 3 cannot vote for it. It skips replica 2,
 //     and stands at once.
 //   - Otherwise replica 3 gives replica 2 standPause to win.
+//
+// Thousands of elections at once would only time out. So a node wakes at most 512 groups with each tick of 100 ms,
+// first those that have lost their leader, and as few as 64 while its workers are behind (sleepers). To wake 10,000
+// groups thus takes at least 2 s.
 //
 // # Long election timeouts
 //

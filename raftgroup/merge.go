@@ -6,13 +6,13 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// releaseAbsorbed ends a merge on this node: it lets the replica with the frozen descriptor right erase itself. right
-// may be nil. The left replica has published its wider span, so no snapshot of a third shard finds the right one's span
-// free.
+// releaseAbsorbed ends a merge on this node. In a merge the left shard absorbs its right neighbour. CockroachDB says
+// that it subsumes the right-hand side, and TiKV merges a source region into a target. The transcript
+// testdata/merge.txt shows a merge. replica/merge.go drives the steps and aborts them, and this file has what each node
+// does.
 //
-// In a merge the left shard absorbs its right neighbour. CockroachDB says that it subsumes the right-hand side, and
-// TiKV merges a source region into a target. The transcript testdata/merge.txt shows a merge. replica/merge.go drives
-// the steps and aborts them, and this file has what each node does.
+// right is the descriptor of the absorbed replica, or nil. That replica may erase itself now, because the left one has
+// published its wider span, so no snapshot of a third shard finds the right one's span free.
 //
 // # The simple case
 //

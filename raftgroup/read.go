@@ -21,9 +21,10 @@ import (
 // and n1 still has a=1. So raft offers ReadIndex: the leader notes its commit index, sends heartbeats, and serves the
 // read when a quorum has answered and that index is applied.
 //
-// That costs messages for each group that is read, and keeps the group from sleeping. A lease costs none, but relies on
-// the clock (lease.go). If n1's virtual machine is paused for a minute and its clock stands still, n1 resumes with a
-// lease that has long ended. So a lease confirms a read only if the read or the node is set to trust the clock.
+// That costs messages for each group that is read, and keeps the group from sleeping. A lease, which is a time in which
+// no other replica can be elected, costs none but relies on the clock (lease.go). If n1's virtual machine is paused for
+// a minute and its clock stands still, n1 resumes with a lease that has long ended. So a lease confirms a read only if
+// the read or the node is set to trust the clock.
 //
 // # The roll call
 //
@@ -41,9 +42,11 @@ import (
 // An epoch that has ended never comes back. So n2's replicas had voted for no successor when call 41 was sent, however
 // late the answer arrives. n2's transport answers by itself, and no group wakes on either node.
 //
-// If n2 names another epoch or does not answer, n1 asks n3. If no quorum confirms the promises within about 1.5 s, the
-// roll call has failed, and the group's reads share a ReadIndex. A leader that has no promises of a quorum uses
-// ReadIndex from the start. Package rollcall chooses whom to call, and lists the other evidence that can save a call.
+// If n2 names another epoch or is 2 ms late, n1 asks n3. The roll call fails as soon as the answers rule out a quorum,
+// or after 1 to 1.5 s of silence, and the group's reads then share a ReadIndex. A leader that has no promises of a
+// quorum uses ReadIndex from the start. So does one that has ordered a transfer of leadership in its term, because that
+// order overrides the promises. Package rollcall chooses whom to call, and lists the other evidence that can save a
+// call.
 //
 // # The rules
 //
@@ -52,8 +55,9 @@ import (
 //     before that read. All reads that arrive meanwhile share call 42. Likewise, a group has one ReadIndex in flight,
 //     and later reads share the next one.
 //   - A read at a revision is the exception. Revisions order the writes of all shards, and are allocated in ascending
-//     order. Revision 900 was allocated before n2 answered, so any successor writes only above it. The answer to call
-//     41 therefore confirms every read at revision 900 or below, whenever it arrives.
+//     order. Revision 900 was allocated before n2 answered. A successor is elected later, and allocates the revisions
+//     of its writes later still, so it writes only above 900. The answer to call 41 therefore confirms every read at
+//     revision 900 or below, whenever it arrives.
 //   - A confirmed read waits until the commit index that the leader noted for it is applied. If entry 12 was committed
 //     then and only 11 is applied, the read waits for entry 12.
 //   - A new leader confirms nothing until it has applied an entry of its own term. For example, n1 commits entry 12,

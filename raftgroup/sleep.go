@@ -36,7 +36,8 @@ import (
 // while epoch 7 lasts (lease.go).
 //
 // Such a follower has no election timeout to count. It falls asleep by itself after idleTicksMin ticks without work,
-// which is half a second. Heartbeats are not work. If n1 dies, n2 ends the epoch and wakes its followers (failover.go).
+// which is half a second. A heartbeat is work only if it commits an entry. If n1 dies, n2 ends the epoch and wakes its
+// followers (failover.go).
 //
 // # A leader sleeps when heartbeats have nothing left to say
 //
@@ -55,13 +56,14 @@ import (
 // # What wakes a replica
 //
 //	a proposal, an append or a request for a vote   the replica that gets it, at once
+//	a heartbeat that commits an entry               likewise
 //	this node's support for n1 ends                 all groups here with a replica on n1, which may need a new leader
 //	n3's support for this node returns              all groups here with a replica on n3, which may lack entries
 //
-// A read wakes nobody, unless its roll call fails (read.go).
+// A read wakes nobody, unless it needs a ReadIndex (read.go).
 //
 // A change of support concerns thousands of groups, and all their elections at once would only time out. So sleepers
-// wakes at most wakesPerTickMax groups with each tick, first those whose leader is on that node. It includes the groups
+// wakes at most 512 groups with each tick of 100 ms, first those whose leader is on that node. It includes the groups
 // that are awake, because one of them may be falling asleep just then.
 //
 // # Sleep never confirms a read
@@ -362,18 +364,18 @@ func (s *sleepers) wake(limit int) {
 	s.nodes = nil
 	s.mu.Unlock()
 	if len(nodes) > 0 {
-		var orphans []*Group
+		var leaderless []*Group
 		for _, g := range s.h.sortedGroups() {
 			if !g.sleep.waking && slices.ContainsFunc(*g.replicas.nodes.Load(), func(r replicaNode) bool { return slices.Contains(nodes, r.node) }) {
 				g.sleep.waking = true
 				if slices.Contains(nodes, g.status.current.Load().LeaderNode) {
-					orphans = append(orphans, g)
+					leaderless = append(leaderless, g)
 				} else {
 					s.waking = append(s.waking, g)
 				}
 			}
 		}
-		s.waking = append(orphans, s.waking...)
+		s.waking = append(leaderless, s.waking...)
 	}
 	n := min(len(s.waking), limit)
 	for _, g := range s.waking[:n] {

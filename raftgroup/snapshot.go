@@ -42,7 +42,7 @@ import (
 //     data follows the message in chunks, on a stream of its own.
 //  3. The receiver has it, or the transfer has failed. raft is told in either case, because it sends no entries to a
 //     follower in StateSnapshot, and that state never times out. A success is reported only when n3 has acknowledged
-//     950 to raft, or after an election timeout. Otherwise raft would go on from 900, find the log truncated, and ask
+//     950 to raft, or after 1.5 s. Otherwise raft would go on from 900, find the log truncated, and ask
 //     for another snapshot (outgoingSnapshots.tick).
 //  4. n3 catches up from the log.
 //
@@ -57,18 +57,20 @@ import (
 // collects the chunks outside the group's turn, beside the replica's old state, and offers the MsgSnap to raft only
 // when all of them are there and match the header. So a transfer that breaks changes nothing.
 //
-// An installation replaces all keys of the snapshot's span, so no other replica on the node may own any of them. For
-// example, shard s5 has split off s6 with the keys [m,z), and n3's replica of s5 still covers [a,z). A snapshot of s6
-// is refused until that replica has applied the split, or is gone. The span is reserved from before raft may accept the
+// An installation deletes the replica's old keys, and replaces all keys of the snapshot's span. So no other replica on
+// the node may own any of them, except the frozen one that it absorbs (merge.go). For example, shard s5 has split off
+// s6 with the keys [m,z), and n3's replica of s5 still covers [a,z). A snapshot of s6 is refused until that replica has
+// applied the split, has installed a later snapshot, or is gone. The span is reserved from before raft may accept the
 // snapshot until it is installed or discarded (Config.ReserveSpan).
 //
 // # Installing
 //
-// A snapshot that raft has accepted is installed before anything else of the same MsgStorageAppend (stageInstall). The
-// acknowledgement leaves only when the installation is durable.
+// A snapshot that raft has accepted is installed before the entries that raft asks to store with it (stageInstall). The
+// data, the state and the deletion of the old log are one atomic batch or ingest. So a crash leaves the old replica,
+// perhaps with the new term, or the new one. The acknowledgement leaves only when the installation is durable.
 //
 // A small snapshot, below 256 KiB, is committed at once, as a batch of its own that has the term and the vote too. The
-// round's sync covers it. An ingest would cost several syncs and a version edit, and a cluster of a thousand small
+// round's sync covers it. An ingest would cost several syncs and a manifest update, and a cluster of a thousand small
 // shards would pay for two thousand of them while it forms.
 //
 // A large snapshot is ingested: its files become tables of the engine. That takes long, and is not in the order of the

@@ -32,10 +32,12 @@ import (
 //
 // Invariant: of the shards that overlap, at most one has a state in a store, not counting absorbed ones (merge.go). So
 // n3 accepts no snapshot of s6 while its s5 covers the span (Config.ReserveSpan), and its replica of s6 has no state
-// before the split is applied. To spare the leader the attempt, the replica leaves appends unanswered for up to four
-// election timeouts (awaitsSplit).
+// until then. To spare the leader the attempt, the replica leaves appends unanswered for up to 6 s (awaitsSplit).
 //
-// When n3 applies the split at last, it may find one of three things that differ from the simple case:
+// n3 may never apply the split, and get a snapshot of s5 with the keys [a,m) instead. Installing that deletes [m,z)
+// too, and creates no child. The span is then free, so the leader of s6 sends a snapshot of its own.
+//
+// When n3 does apply the split, it may find one of three things that differ from the simple case:
 //
 //   - The uninitialized replica is there. It may have voted for n1, and if the split reset its term and vote, it could
 //     vote for n2 in the same term. So the split writes only the state, and the replica loads that at the start of its

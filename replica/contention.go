@@ -25,7 +25,7 @@ import (
 // An attempt that is likely to lose finds that out while it holds nothing.
 //
 //   - Where the transaction has met another one, that has probably changed the keys. So the compares of that shard are
-//     read first. Otherwise they are screened (screen.go).
+//     read first. Otherwise they are screened, unless the caller has just read the keys (screen.go).
 //   - While the winner has yet to write version 4, the others still pass the screen. So an attempt claims the keys that
 //     it is about to write. Another one on this node that expects one of them to be unchanged waits for the end of the
 //     claim, and begins again.

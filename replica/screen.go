@@ -17,13 +17,14 @@ import (
 // # What breaks
 //
 // A batch whose compare fails then takes a revision and an entry, which it does not in etcd, and over several shards it
-// holds keys. If 100 clients try to create one key, 99 entries write nothing. And a batch that succeeds costs three
-// reads of its key, one on each replica.
+// holds keys. If 100 clients try to create one key, 99 operations in the log write nothing. And a batch that succeeds
+// costs three reads of its key, one on each replica.
 //
 // # The rule
 //
 // The leader evaluates the compares first, if the batch writes nothing when they fail. It reads its node's engine,
-// which has all replicas of the node, and asks nobody.
+// which has all replicas of the node, and asks nobody. A batch with shard.CompareUnchanged is not screened, because its
+// caller has just read the keys.
 //
 // Invariant: the screen is only advice. The log evaluates a batch that passes. A compare that does not pass is
 // evaluated again at the newest revision (answerAsRead), and the write goes on if it holds there. For example, the

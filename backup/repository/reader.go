@@ -17,8 +17,8 @@ const spanBytes = 16 << 20
 
 // ReadOptions say how a revision is read.
 type ReadOptions struct {
-	// TempDir gets a store with the last event of each key that has changed since the full backup. It is not
-	// encrypted, and only its owner can read it. "" is os.TempDir.
+	// TempDir gets a store with the last event of each key that has changed since the full backup. It is
+	// encrypted with a key that stays in memory. "" is os.TempDir.
 	TempDir string
 	// Start and End restrict the Reader to the keys in [Start, End). An empty End means no end.
 	Start, End []byte
